@@ -1,19 +1,19 @@
-//! Phalanx clusters on a virtual network, in virtual time.
+//! Deterministic simulation of Phalanx clusters.
 //!
-//! There are two simulators. A [`Testbed`] runs whole nodes and the programs of users. A
-//! [`Network`] runs the state machine alone, for clusters of up to thousands of nodes, and checks
-//! invariants. The same [`FaultRule`]s inject faults into both.
+//! This crate provides two simulators, both of which use a virtual network and virtual time. Use
+//! [`Testbed`] to run your application on complete nodes. Use [`Network`] to run only the
+//! membership state machine, which scales to thousands of nodes and checks protocol invariants
+//! along the way. Both accept the same [`FaultRule`]s.
 //!
-//! # The state machine
+//! # Simulating the state machine
 //!
-//! Many nodes run in one thread. Each has the same
-//! [`Membership`](phalanx_protocol::membership::Membership) as in production. A [`Network`] moves
-//! their datagrams and connections. A test adds latency, loss and faults, such as crashes,
-//! restarts, pauses, and [`FaultRule`]s for partitions.
+//! A [`Network`] runs all of its nodes on one thread and carries their datagrams and connections.
+//! Each node uses the production [`Membership`](phalanx_protocol::membership::Membership) state
+//! machine. Tests can add latency and loss, crash, restart or pause nodes, and create partitions
+//! with [`FaultRule`]s.
 //!
-//! A run depends only on its seed and on what the test does. The same seed gives the same
-//! [`Transcript`], byte for byte. After every event the network checks the invariants, and it stops
-//! the run at the first [`InvariantViolation`].
+//! Running the same test with the same seed produces a byte-for-byte identical [`Transcript`].
+//! Invariants are checked after every event, and the run stops at the first [`InvariantViolation`].
 //!
 //! ```
 //! use std::time::Duration;
@@ -40,59 +40,61 @@
 //!
 //! # What is modelled
 //!
-//! * Datagrams have a uniform or log-normal latency. They can be lost singly or in bursts,
-//!   duplicated, reordered or held. They are dropped if they exceed the MTU or a queue is full.
-//! * Connections deliver bytes reliably and in order. They stall while a path is cut, and are
-//!   closed when a process ends. They stay half open when a host vanishes or a sender times out.
-//!   A firewall can reject them, and a middlebox can reset those of a node.
-//! * TLS takes the round trips and bytes of a real handshake, and both ends export the same value.
-//!   Certificates are real. They are derived from the seed and from virtual dates, and each node
-//!   verifies them by its own wall clock.
-//! * Processes crash and restart, also at another address. They can be paused while their sockets
-//!   fill, or be too slow for their traffic.
-//! * Clocks jump, drift or freeze.
+//! * Datagram latency is uniform or log-normal. Datagrams can be lost (singly or in bursts),
+//!   duplicated, reordered or held back, and are dropped if they exceed the MTU or hit a full
+//!   queue.
+//! * Connections deliver bytes reliably and in order. They stall while the path is cut, close when
+//!   a process exits, and are left half open when a host vanishes or a sender times out. Firewalls
+//!   can reject them, and middleboxes can reset a node's connections.
+//! * TLS handshakes cost as many round trips and bytes as real ones, and both ends export the same
+//!   value. Certificates are real, generated from the seed with virtual dates, and each node
+//!   verifies them against its own wall clock.
+//! * Processes can crash and restart, optionally at a new address. They can also be paused while
+//!   their socket buffers fill up, or run too slowly to keep up with their traffic.
+//! * Clocks can jump, drift or freeze.
 //!
-//! The network does not model TCP windows and congestion control, queues that several pairs of
-//! nodes share, IP fragmentation, or DNS. A contact point resolves only if it is an address.
+//! [`Network`] doesn't model TCP windows, congestion control, queues shared between node pairs, IP
+//! fragmentation or DNS, so contact points must be IP addresses.
 //!
 //! # Modules
 //!
 //! | module | owns |
 //! |---|---|
-//! | `model` | what both simulators share: nodes, links, fault rules, TCP flows, randomness, certificates, and the `NetworkFabric`, which delays or drops each packet |
-//! | `transcript` | [`Transcript`]: the events of a run, and the trace hash |
-//! | `engine` | [`Network`]: the event loop, hosts, TCP, UDP and the invariant checks |
-//! | `testbed` | [`Testbed`]: real nodes and programs on the same `NetworkFabric`, and [`Chaos`] tests of them |
-//! | `scenario` | scenarios in YAML: parsing, execution and shrinking |
-//! | `report` | the HTML report of a run |
+//! | `model` | types shared by both simulators: nodes, links, fault rules, TCP flows, randomness, certificates, and `NetworkFabric`, which delays or drops packets |
+//! | `transcript` | [`Transcript`]: a run's events and trace hash |
+//! | `engine` | [`Network`]: the event loop, hosts, TCP, UDP and invariant checks |
+//! | `testbed` | [`Testbed`]: real nodes and programs on top of `NetworkFabric`, and [`Chaos`] tests |
+//! | `scenario` | parsing, running and shrinking YAML scenarios |
+//! | `report` | HTML reports |
 //!
-//! Start with `engine::world`. Its `SimWorld` pops each event from the queue, passes it to the
-//! state machine of its node, and executes the outputs. Every other part has private state, and
-//! borrows the parts that it needs for one call. No part calls the network or the world.
+//! Start reading at `engine::world`, where `SimWorld` pops an event off the queue, feeds it to the
+//! node's state machine and carries out the outputs. The other components keep their state private,
+//! borrow their dependencies for one call at a time, and never call back into the network or the
+//! world.
 //!
 //! # Tests
 //!
-//! `cargo test -p phalanx-simulation` runs the tests. Name a test or a module
-//! to run only a part, such as `scenario::tests` or `invariants`.
+//! Run the tests with `cargo test -p phalanx-simulation`, optionally adding a filter such as
+//! `scenario::tests` or `invariants`.
 //!
 //! # Mutation tests
 //!
-//! Every invariant and every shipped scenario has a test that injects a bug, which it must detect.
-//! To add one:
+//! Every invariant and every shipped scenario is tested by injecting a bug that it must detect. To
+//! add a mutation test:
 //!
-//! 1. Choose a bug that violates the new invariant before any other one.
-//!    `tests/fault_injection.rs` has those that several tests use. A `FaultHook` sees the
-//!    inputs and outputs of each state machine, and can drop, change, add or repeat them.
-//! 2. For an invariant, add a row to `FAULTS` in `engine/invariants/tests.rs`, with the workload
-//!    that exposes the bug. For a scenario, add a row to `MUTATIONS` in
-//!    `scenario/mutation_tests.rs`. A test reports an invariant or a scenario without a row.
+//! 1. Choose a bug that violates the new invariant before any other. Bugs shared between tests live
+//!    in `tests/fault_injection.rs`. A `FaultHook` intercepts each state machine's inputs and
+//!    outputs, and can drop, modify, add or repeat them.
+//! 2. For an invariant, add a row to `FAULTS` in `engine/invariants/tests.rs`, along with a
+//!    workload that exposes the bug. For a scenario, add a row to `MUTATIONS` in
+//!    `scenario/mutation_tests.rs`. A test fails if any invariant or scenario is missing its row.
 //! 3. Run `cargo test -p phalanx-simulation --lib -- invariants mutation`.
 //!
-//! If only a bug inside the state machine can violate an invariant, it needs a switch
-//! (`phalanx_gossip::fault_injection`). There are four switches, and there should be no more than
-//! ten, because every reader of the state machine must know that they are off.
+//! Some invariants can only be violated from inside the state machine, which requires a switch in
+//! `phalanx_gossip::fault_injection`. There are currently four switches. Keep it to ten at most,
+//! since anyone reading the state machine has to remember that they are off.
 
-// The tests include experiments from `benches/papers`, which use this package by its name.
+// The tests include experiments from `benches/papers`, which refer to this crate by name.
 #[cfg(test)]
 extern crate self as phalanx_simulation;
 

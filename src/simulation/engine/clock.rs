@@ -1,8 +1,9 @@
-//! [`NodeClocks`]: a wall clock that can be wrong, and a monotonic clock that never runs back.
+//! Simulated node clocks.
 //!
-//! Both are derived from the virtual time of the network. A process reads its wall clock once, at
-//! its start. After that it counts with the monotonic clock, as [`Timestamp`] describes. The
-//! current wall clock decides whether a certificate is valid.
+//! Each node has a wall clock, which can be wrong, and a monotonic clock, which never goes
+//! backwards. Both are derived from the network's virtual time. As described on [`Timestamp`], a
+//! process reads the wall clock once at startup and measures time with the monotonic clock from
+//! then on. Certificate validity is checked against the current wall clock.
 
 use std::fmt;
 use std::time::Duration;
@@ -27,50 +28,48 @@ pub enum ClockSelection {
     Wall,
 }
 
-/// A change of a node's clocks.
+/// An adjustment to a node's clocks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum ClockChange {
-    /// The clocks jump ahead.
+    /// Moves the clocks forward.
     Ahead(Duration),
-    /// The clocks jump back. A monotonic clock stays where it is.
+    /// Moves the wall clock back. The monotonic clock is unaffected.
     Back(Duration),
-    /// The clocks run faster by this number of parts in a million, or slower if the number is
-    /// negative. At 0 they run at the speed of the network's time, which also ends
-    /// [`ClockChange::Freeze`].
+    /// Speeds the clocks up by this many parts per million, or slows them down if negative.
+    ///
+    /// A drift of 0 restores normal speed, which also undoes [`ClockChange::Freeze`].
     Drift(i32),
-    /// The clocks stop. No timer fires while the monotonic clock is frozen.
+    /// Stops the clocks. Timers don't fire while the monotonic clock is frozen.
     Freeze,
-    /// The clocks run at the speed of the network's time. The wall clock also shows the network's
-    /// time, as after a step of NTP.
+    /// Restores normal speed and steps the wall clock to the network's time, as NTP would.
     Synchronize,
 }
 
-/// The clocks of one node.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct NodeClocks {
     wall: DriftingClock,
     monotonic: DriftingClock,
 }
 
-/// The values that the clocks showed when a process started.
+/// The clock readings when a process started.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct StartClocks {
     wall: Timestamp,
     monotonic: Timestamp,
 }
 
-/// A clock that shows `reading` when the network's time is `at`, and runs on from there.
+/// A clock that read `reading` at network time `at` and has been running at `rate` since.
 #[derive(Clone, Copy, Debug)]
 struct DriftingClock {
     at: Timestamp,
     reading: Timestamp,
-    /// The speed, in millionths of the speed of the network's time.
+    /// Speed relative to network time, in millionths.
     rate: u32,
 }
 
 impl NodeClocks {
-    /// Creates two clocks that show the network's time, which starts at `start`.
+    /// Creates clocks that are in sync with network time, starting at `start`.
     pub(crate) const fn new(start: Timestamp) -> Self {
         let accurate = DriftingClock {
             at: start,
@@ -90,12 +89,11 @@ impl NodeClocks {
         }
     }
 
-    /// Returns the time that the wall clock shows.
     pub(crate) fn wall(&self, now: Timestamp) -> Timestamp {
         self.wall.read(now)
     }
 
-    /// Returns the clocks of a process that starts now.
+    /// Takes the readings for a process starting now.
     pub(crate) fn at_start(&self, now: Timestamp) -> StartClocks {
         StartClocks {
             wall: self.wall.read(now),
@@ -103,7 +101,7 @@ impl NodeClocks {
         }
     }
 
-    /// Returns the time as a process with this start sees it.
+    /// Returns the current time as seen by a process that started at `at_start`.
     pub(crate) fn process_time(&self, at_start: StartClocks, now: Timestamp) -> Timestamp {
         at_start.wall
             + self
@@ -112,8 +110,8 @@ impl NodeClocks {
                 .saturating_since(at_start.monotonic)
     }
 
-    /// Returns when a process with this start sees this time, or `None` if it never does at the
-    /// current speed.
+    /// Converts a process's `time` to network time. Returns `None` if the clock will never get
+    /// there at its current speed.
     pub(crate) fn network_time_at(
         &self,
         at_start: StartClocks,
@@ -125,7 +123,7 @@ impl NodeClocks {
 }
 
 impl DriftingClock {
-    /// Changes the clock. Only a wall clock can run back, or be set to the network's time.
+    /// Applies a change. Only wall clocks can go backwards or be stepped to network time.
     fn change(&mut self, now: Timestamp, change: ClockChange, kind: ClockKind) {
         let is_wall = kind == ClockKind::Wall;
         let reading = self.read(now);
@@ -153,7 +151,7 @@ impl DriftingClock {
         Timestamp::from_micros(self.reading.as_micros().saturating_add(shown))
     }
 
-    /// Returns the first moment at which the clock shows this time or a later one.
+    /// Returns the earliest network time at which the clock reaches `reading`.
     fn network_time_at(&self, reading: Timestamp) -> Option<Timestamp> {
         let micros = reading.saturating_since(self.reading).as_micros() * u128::from(MILLION);
         match self.rate {
@@ -200,8 +198,8 @@ mod tests {
         Duration::from_secs(secs)
     }
 
-    /// The times that the wall clock and the monotonic clock show 100 s after a change at 10 s, in
-    /// seconds after the start.
+    /// Applies each change at 10 s and reads both clocks 100 s later. Expected values are in
+    /// seconds since the start.
     #[test]
     fn clock_changes_never_rewind_monotonic_clock() {
         use ClockSelection::{Both, Wall};

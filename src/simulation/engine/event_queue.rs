@@ -1,38 +1,36 @@
-//! [`EventQueue`]: scheduled events, and the virtual time, which jumps from event to event.
+//! The queue of scheduled events, which also drives virtual time.
 //!
-//! Events are ordered by time. Events of the same microsecond keep the order in which they were
-//! queued.
+//! Time jumps from one event to the next. Events scheduled for the same microsecond are delivered
+//! in the order they were queued.
 //!
-//! The queue is a timer wheel. Events of the next second are in unsorted buckets of 256 µs. When a
-//! bucket becomes current, it is turned into a small heap, which also takes new events of that
-//! bucket. Later events are in an overflow heap. Nearly all events are in buckets, so the cost of
-//! an event does not grow with the length of the queue. Buckets and heaps store only times and slot
-//! indices, because they move their entries often.
+//! The queue is a timer wheel. Events due within the next second go into unsorted 256 µs buckets,
+//! and later ones go into an overflow heap. When a bucket comes up, it is turned into a small heap,
+//! which also receives any new events for that bucket. Nearly all events go through the buckets, so
+//! the cost per event doesn't grow with the queue length. Entries are moved around often, so
+//! buckets and heaps hold only times and slot indices rather than the events themselves.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
 use phalanx_time::Timestamp;
 
-/// The number of buckets.
 const BUCKETS: u64 = 4_096;
-/// The binary logarithm of a bucket's length in microseconds.
+/// Each bucket spans `2^BUCKET_BITS` microseconds.
 const BUCKET_BITS: u32 = 8;
 
-/// The time of an event, its sequence number, and its slot in [`EventQueue::events`].
+/// An event's time, sequence number and slot in [`EventQueue::events`].
 type HeapEntry = Reverse<(Timestamp, u64, u32)>;
 
-/// The scheduled events, and the virtual time.
 #[derive(Debug)]
 pub(crate) struct EventQueue<T> {
     now: Timestamp,
-    /// The bucket whose turn it is, counted from the beginning of time.
+    /// The current bucket number, counted from time zero.
     current_bucket: u64,
-    /// The events up to the end of this bucket.
+    /// Events due by the end of the current bucket.
     current: BinaryHeap<HeapEntry>,
-    /// The buckets after it.
+    /// The wheel of upcoming buckets.
     near: Vec<Vec<HeapEntry>>,
-    /// The events after these buckets.
+    /// Events too far ahead for the wheel.
     far: BinaryHeap<HeapEntry>,
     events: Vec<Option<T>>,
     /// The free slots in `events`.
@@ -41,7 +39,6 @@ pub(crate) struct EventQueue<T> {
 }
 
 impl<T> EventQueue<T> {
-    /// Creates an empty queue. The virtual time begins at `start`.
     pub(crate) fn new(start: Timestamp) -> Self {
         Self {
             now: start,
@@ -55,18 +52,16 @@ impl<T> EventQueue<T> {
         }
     }
 
-    /// Returns the virtual time.
     pub(crate) const fn now(&self) -> Timestamp {
         self.now
     }
 
-    /// Returns the number of events that were ever added.
+    /// Returns the total number of events ever queued.
     #[cfg(test)]
     pub(crate) const fn pushed(&self) -> u64 {
         self.pushed
     }
 
-    /// Adds an event that happens at this time.
     pub(crate) fn push(&mut self, at: Timestamp, event: T) {
         let free = self.free.pop().unwrap_or_else(|| {
             self.events.push(None);
@@ -85,7 +80,7 @@ impl<T> EventQueue<T> {
         }
     }
 
-    /// Removes the next event, and moves the time to it, unless it happens later than `limit`.
+    /// Removes the next event and advances time to it. Returns `None` if nothing is due by `limit`.
     pub(crate) fn pop(&mut self, limit: Timestamp) -> Option<(Timestamp, T)> {
         if self.current.is_empty() {
             self.advance_bucket();
@@ -100,12 +95,12 @@ impl<T> EventQueue<T> {
         Some((at, self.events[slot as usize].take()?))
     }
 
-    /// Moves the time to `end`, because nothing happens until then.
+    /// Advances time to `end`. No events may be due before then.
     pub(crate) const fn skip_to(&mut self, end: Timestamp) {
         self.now = end;
     }
 
-    /// Advances to the bucket of the next event.
+    /// Advances to the next bucket that contains an event.
     fn advance_bucket(&mut self) {
         let far = self.far.peek().map(|Reverse((at, ..))| bucket(*at));
         let mut near = self.current_bucket + 1..self.current_bucket + BUCKETS;
@@ -127,7 +122,6 @@ const fn bucket(at: Timestamp) -> u64 {
     at.as_micros() >> BUCKET_BITS
 }
 
-/// Returns the position of a bucket among the near ones.
 fn wheel_index(bucket: u64) -> usize {
     usize::try_from(bucket % BUCKETS).expect("BUCKETS is small")
 }

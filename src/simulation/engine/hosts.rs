@@ -1,5 +1,6 @@
-//! [`HostTable`]: all nodes, their addresses and their member ids. A [`SimHost`] is the part of a
-//! node that outlives its processes.
+//! The simulated hosts, indexed by node, address and member id.
+//!
+//! A [`SimHost`] holds the node state that survives process restarts.
 
 use std::net::SocketAddr;
 use std::ops::{Index, IndexMut};
@@ -19,13 +20,12 @@ use phalanx_protocol::membership::{ContactPoint, Membership, MembershipOptions, 
 use phalanx_time::Timestamp;
 use phalanx_trust::TlsContext;
 
-/// The table of all nodes.
 #[derive(Debug)]
 pub(crate) struct HostTable {
     hosts: Vec<SimHost>,
     addresses: AddressTable,
     ids: HashMap<Box<str>, NodeId>,
-    /// The data that the state machines of one run share to save memory.
+    /// Data shared between the run's state machines to save memory.
     interned: SharedInterners,
 }
 
@@ -39,12 +39,12 @@ impl HostTable {
         }
     }
 
-    /// Adds a host at the address that its member advertises.
+    /// Adds a host at its member's advertised address.
     ///
     /// # Panics
     ///
-    /// If the member id or the address is taken, or only one of `trust` and
-    /// [`MembershipOptions::certificate`] is given.
+    /// Panics if the member id or address is already in use, or if only one of `trust` and
+    /// [`MembershipOptions::certificate`] is set.
     pub(crate) fn add(
         &mut self,
         options: MembershipOptions,
@@ -76,11 +76,11 @@ impl HostTable {
         node
     }
 
-    /// Starts a process on a host. Returns how many processes the host has started.
+    /// Starts a process and returns how many the host has now started.
     ///
     /// # Panics
     ///
-    /// If a process is running.
+    /// Panics if a process is already running.
     pub(crate) fn start(&mut self, node: NodeId, now: Timestamp, seed: u64) -> u32 {
         let host = &mut self.hosts[node.index()];
         assert!(host.process.is_none(), "{} is running", host.name());
@@ -100,7 +100,7 @@ impl HostTable {
         host.starts
     }
 
-    /// Moves a host to another address. A node that had this address loses it.
+    /// Moves a host to `addr`, taking the address over from any current owner.
     pub(crate) fn move_to(&mut self, node: NodeId, addr: SocketAddr) {
         let old = self[node].addr();
         self.addresses.release(old, node);
@@ -108,12 +108,12 @@ impl HostTable {
         self[node].options.local.advertised = addr;
     }
 
-    /// Gives other settings to a host without a process. Its address stays.
+    /// Reconfigures a stopped host, keeping its address.
     ///
     /// # Panics
     ///
-    /// If a process is running, the member id differs, or only one of `trust` and
-    /// [`MembershipOptions::certificate`] is given.
+    /// Panics if a process is running, if the member id differs, or if only one of `trust` and
+    /// [`MembershipOptions::certificate`] is set.
     pub(crate) fn configure(
         &mut self,
         node: NodeId,
@@ -130,11 +130,11 @@ impl HostTable {
         host.credentials = trust.map(|trust| HostCredentials::new(trust, &self.interned));
     }
 
-    /// Gives other credentials to a host. Its next process will use them.
+    /// Replaces a host's credentials, taking effect on its next start.
     ///
     /// # Panics
     ///
-    /// If the node has no TLS.
+    /// Panics if the node has TLS disabled.
     pub(crate) fn set_trust(&mut self, node: NodeId, trust: TlsContext) {
         let host = &mut self.hosts[node.index()];
         assert!(host.credentials.is_some(), "{} has TLS off", host.name());
@@ -149,7 +149,7 @@ impl HostTable {
         self.hosts.len()
     }
 
-    /// Returns all nodes, in the order in which they were added.
+    /// Returns all nodes in the order they were added.
     pub(crate) fn nodes(&self) -> impl Iterator<Item = NodeId> + use<> {
         (0..self.hosts.len()).filter_map(|index| u32::try_from(index).ok().map(NodeId))
     }
@@ -162,22 +162,22 @@ impl HostTable {
         self[node].process.as_mut()
     }
 
-    /// Returns the node with this member id.
+    /// Looks up a node by member id.
     pub(crate) fn find(&self, id: &str) -> Option<NodeId> {
         self.ids.get(id).copied()
     }
 
-    /// Returns the node that currently has an address.
+    /// Returns the current owner of `addr`.
     pub(crate) fn node_at(&self, addr: SocketAddr) -> Option<NodeId> {
         self.addresses.owner(addr)
     }
 
-    /// Returns all nodes that have or had an address.
+    /// Returns the current and all previous owners of `addr`.
     pub(crate) fn nodes_ever_at(&self, addr: SocketAddr) -> impl Iterator<Item = NodeId> {
         self.addresses.all_owners(addr)
     }
 
-    /// Returns whether the settings of two nodes allow them to be members of one cluster.
+    /// Returns whether two nodes' settings allow them to be in the same cluster.
     pub(crate) fn are_compatible(&self, one: NodeId, other: NodeId) -> bool {
         let one = &self[one];
         let other = &self[other];
@@ -185,8 +185,8 @@ impl HostTable {
             && one.credentials.is_some() == other.credentials.is_some()
     }
 
-    /// Returns whether two nodes have the same contact points, or one is a contact point of the
-    /// other.
+    /// Returns whether two nodes have the same contact points, or one uses the other as a contact
+    /// point.
     pub(crate) fn share_contact_points(&self, one: NodeId, other: NodeId) -> bool {
         let one = &self[one];
         let other = &self[other];
@@ -218,48 +218,46 @@ fn assert_tls_is_consistent(options: &MembershipOptions, trust: Option<&TlsConte
     );
 }
 
-/// One node: the data that outlive its processes, and the running process.
+/// A node's persistent state and its current process, if any.
 #[derive(Debug)]
 pub(crate) struct SimHost {
     options: MembershipOptions,
-    /// The credentials for its next process.
+    /// Credentials for the next process.
     credentials: Option<HostCredentials>,
     contacts: Vec<ContactPoint>,
-    /// The time that its processes need for each message.
     pub(crate) service_time: ServiceTime,
-    /// The number of processes that it has started.
+    /// How many processes the host has started.
     pub(crate) starts: u32,
     pub(crate) clocks: NodeClocks,
-    /// False after the host has vanished. Otherwise its kernel responds even without a process.
+    /// `false` if the host has vanished. Otherwise its kernel responds even when no process is
+    /// running.
     pub(crate) is_reachable: bool,
-    /// When the kernel closes the listener of the last process that has ended.
+    /// When the kernel closes the listener left behind by the last process.
     pub(crate) listens_until: Timestamp,
-    /// The events that its processes have reported to applications, if a test records them.
+    /// Events reported to the application. `None` unless a test is recording them.
     events: Option<Vec<(Timestamp, Event)>>,
     process: Option<SimProcess>,
 }
 
 impl SimHost {
-    /// Ends the process. Returns it, if one was running.
+    /// Stops the process and returns it, if one was running.
     pub(crate) const fn end_process(&mut self) -> Option<SimProcess> {
         self.process.take()
     }
 
-    /// Records an event that a process reports to applications.
     pub(crate) fn record_event(&mut self, now: Timestamp, event: Event) {
         if let Some(events) = &mut self.events {
             events.push((now, event));
         }
     }
 
-    /// Returns the events that applications have received since the last call. The first call
-    /// starts the recording.
+    /// Returns the application events reported since the last call. Recording starts with the first
+    /// call.
     pub(crate) fn take_events(&mut self) -> Vec<(Timestamp, Event)> {
         self.events.replace(Vec::new()).unwrap_or_default()
     }
 
-    /// Changes the clocks. The timer of the process must be set again, because it follows the
-    /// clocks.
+    /// Adjusts the clocks. This invalidates the process's timer, which the caller must set again.
     pub(crate) fn change_clocks(
         &mut self,
         now: Timestamp,
@@ -272,8 +270,8 @@ impl SimHost {
         }
     }
 
-    /// Returns when the process must be woken next, unless a timer that is already set comes early
-    /// enough.
+    /// Sets the process's timer and returns when it should fire, or `None` if no new timer is
+    /// needed.
     pub(crate) fn set_timer(&mut self, now: Timestamp) -> Option<Timestamp> {
         let process = self.process.as_mut()?;
         let at = self
@@ -283,7 +281,7 @@ impl SimHost {
         process.set_timer(at).then_some(at)
     }
 
-    /// Makes the process begin with the next waiting message, if it can. Returns when it is done.
+    /// Starts on the next queued message if the process is free, returning when it will finish.
     pub(crate) fn begin_next(&mut self, now: Timestamp) -> Option<Timestamp> {
         let service_time = self.service_time;
         self.process.as_mut()?.inputs.begin_next(now, service_time)
@@ -307,7 +305,7 @@ impl SimHost {
         &self.options
     }
 
-    /// Returns the credentials of the process, or those of the next one if none is running.
+    /// Returns the running process's credentials, or the next process's if none is running.
     pub(crate) const fn credentials(&self) -> Option<&HostCredentials> {
         match &self.process {
             Some(process) => process.credentials.as_ref(),
@@ -324,18 +322,16 @@ impl SimHost {
         credentials.expect("only used with TLS enabled").trust()
     }
 
-    /// Returns whether the node requests client certificates.
     pub(crate) fn requests_client_certificate(&self) -> bool {
         self.credentials()
             .is_some_and(HostCredentials::requests_client_certificate)
     }
 
-    /// Returns the time that the wall clock shows.
     pub(crate) fn wall_clock(&self, now: Timestamp) -> Timestamp {
         self.clocks.wall(now)
     }
 
-    /// Returns the time of the process, or the wall clock if none is running.
+    /// Returns the process's current time, or the wall clock if none is running.
     pub(crate) fn time(&self, now: Timestamp) -> Timestamp {
         match &self.process {
             Some(process) => self.clocks.process_time(process.at_start, now),
@@ -344,7 +340,7 @@ impl SimHost {
     }
 }
 
-/// Every address that a node has or had.
+/// Tracks each address's current and previous owners.
 #[derive(Debug, Default)]
 struct AddressTable(HashMap<SocketAddr, AddressOwners>);
 
@@ -355,13 +351,13 @@ struct AddressOwners {
 }
 
 impl AddressTable {
-    /// Assigns an address to a node. The previous owner loses it.
+    /// Assigns an address to a node, displacing the current owner.
     fn assign(&mut self, addr: SocketAddr, node: NodeId) {
         let address = self.0.entry(addr).or_default();
         address.previous.extend(address.current.replace(node));
     }
 
-    /// Releases an address, if the node still has it.
+    /// Releases an address if `node` still owns it.
     fn release(&mut self, addr: SocketAddr, node: NodeId) {
         if let Some(address) = self.0.get_mut(&addr)
             && address.current == Some(node)

@@ -1,5 +1,7 @@
-//! The events of a run: a [`ScheduledEvent`] waits in the queue, and a [`NodeInput`] is passed to a
-//! node.
+//! The events that drive a run.
+//!
+//! A [`ScheduledEvent`] sits in the event queue until it is due, while a [`NodeInput`] is delivered
+//! to a node.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -16,110 +18,102 @@ use phalanx_protocol::membership::{ChainVerificationId, ContactPoint, FailedHand
 use phalanx_time::Timestamp;
 use phalanx_trust::VerifiedIdentitySignature;
 
-/// A future event.
 #[derive(Debug)]
 pub(crate) enum ScheduledEvent {
-    /// The timeout of a dial has passed.
+    /// A dial times out.
     ConnectTimeout(TcpConnectionId),
     /// A node receives an input.
     Input(NodeId, NodeInput),
-    /// The SYN of a port check reaches a host.
+    /// A port check's SYN reaches the host.
     PortCheck(PortCheckSyn),
-    /// The connection of a port check has lasted for its wait, or its listener is closed.
+    /// A port check has finished holding its connection open, or the listener has closed.
     PortCheckWaited(PortCheckSyn),
     /// A segment reaches one end of a connection.
     Segment(TcpEndpointId, TcpSegment),
-    /// A node may have finished the message that it was busy with.
+    /// A node finishes processing its current message, unless it was interrupted.
     ServiceDone(NodeId),
-    /// The segments to an end may have waited too long for an acknowledgement, since this time.
+    /// Segments sent to this endpoint time out if they have gone unacknowledged since the given
+    /// time.
     StreamTimeout(TcpEndpointId, Timestamp),
-    /// A node may have to be woken.
+    /// A node's timer fires, unless it has been superseded.
     Timer(NodeId),
 }
 
-/// An input of a node. It waits while the node is busy or paused.
+/// An input to a node. Inputs are queued while the node is busy or paused.
 #[derive(Debug)]
 pub(crate) enum NodeInput {
-    /// The response to a request of the process with this number. Later processes of the node
-    /// ignore it.
+    /// A response for the process with the given number. It is discarded if the node has since
+    /// restarted.
     Response(u32, DriverResponse),
-    /// A datagram arrives.
     Datagram {
         from: SocketAddr,
         kind: PacketKind,
         payload: Vec<u8>,
     },
-    /// A segment of a connection arrives.
     Segment(TcpEndpointId, TcpSegment),
-    /// The other end of a connection has acknowledged nothing for too long.
+    /// The connection timed out waiting for an ack from the peer.
     TimedOut(TcpEndpointId),
 }
 
-/// The driver's response to a request of the state machine.
+/// The driver's response to a request from the state machine.
 #[derive(Debug)]
 pub(crate) enum DriverResponse {
-    /// The certificate chain that a member would present was verified or rejected.
+    /// The result of verifying the certificate chain that a member would present.
     ChainVerified(ChainVerificationId, Option<PeerCheckFailure>),
-    /// A dial has failed, because there is no host at the address, or because a firewall rejects
-    /// it.
+    /// A dial failed because there is no host at the address or a firewall rejected it.
     DialFailed(LinkId),
-    /// A port check has finished or timed out.
+    /// A port check finished or timed out.
     PortChecked {
         host: Option<NodeId>,
         seq: u64,
         state: PortState,
     },
-    /// The addresses of a contact point are known.
+    /// A contact point was resolved.
     Resolved(ContactPoint, Vec<SocketAddr>),
-    /// It may be time to remove previous trust anchors.
+    /// It's time to check whether old trust anchors can be dropped.
     ReviewTrust,
-    /// An identity was signed.
     Signed(Box<SignedIdentity>),
-    /// An identity was verified or rejected.
+    /// The result of verifying an identity.
     Verified(
         VerificationId,
         Result<Box<VerifiedIdentitySignature>, RefusalCode>,
     ),
 }
 
-/// An event of a connection, for the process at one end.
+/// A connection event to deliver to the process at one end.
 #[derive(Debug)]
 pub(crate) enum TcpEvent {
-    /// A frame has arrived.
     Frame(LinkId, Frame),
-    /// The connection is open, lost, or was not made.
+    /// The connection opened, closed or couldn't be established.
     Link(LinkId, LinkChange),
-    /// The node has refused a dialer during the handshake.
+    /// The listener's handshake failed because one side refused the other.
     Refused(FailedHandshake),
 }
 
-/// The SYN of a node that tests whether a process listens on a host.
+/// A SYN sent to check whether a process is listening on a host.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct PortCheckSyn {
     pub(crate) node: NodeId,
-    /// The number of the process that requested the check.
+    /// Which of the node's processes requested the check.
     pub(crate) process_number: u32,
     pub(crate) seq: u64,
     pub(crate) host: NodeId,
-    /// The time at which the node gives up.
+    /// When the node gives up.
     pub(crate) deadline: Timestamp,
-    /// The time for which the node keeps an accepted connection open.
+    /// How long to hold the connection open if it is accepted.
     pub(crate) wait: Duration,
 }
 
-/// A unit that travels on a connection.
 #[derive(Debug)]
 pub(crate) enum TcpSegment {
-    /// The sending end is closed: FIN.
+    /// The sender closed its end.
     Fin,
-    /// One frame.
     Frame(PacketKind, Vec<u8>),
-    /// A step of the handshake, and its length in bytes. The drawing in [`tcp`](super::tcp) shows
-    /// the steps.
+    /// A handshake step and its length in bytes. See the diagram in [`tcp`](super::tcp).
     Handshake(u8, usize),
-    /// The listener ends the handshake.
+    /// The sender aborted the handshake.
     Refusal(RefusalCode),
-    /// The sending end does not exist, or a middlebox has reset the connection: RST.
+    /// The sender's end no longer exists, or a middlebox reset the connection.
     Reset,
 }
 
@@ -131,7 +125,7 @@ impl TcpSegment {
         }
     }
 
-    /// Returns how many bytes of the stream the segment takes.
+    /// Returns the payload length in bytes.
     pub(crate) const fn len(&self) -> usize {
         match self {
             Self::Frame(_, bytes) => bytes.len(),

@@ -1,14 +1,14 @@
-//! The discrete-event simulator. It runs membership state machines on virtual hosts, and checks the
-//! invariants during the run.
+//! A discrete-event simulator that runs membership state machines on virtual hosts, checking
+//! invariants as it goes.
 //!
 //! | module | owns |
 //! |---|---|
-//! | `network`, `options` | `Network`: the API that tests call, and its options |
-//! | `world` | `SimWorld`: all parts, and the event loop |
-//! | `event_queue`, `input` | the scheduled events, the virtual time, and the inputs of nodes |
-//! | `hosts`, `process`, `clock`, `tls` | hosts, with their processes, clocks and credentials |
-//! | `udp`, `tcp`, `port_check`, `net_context` | the transport models |
-//! | `views`, `invariants` | the views that nodes have reported, and their checks |
+//! | `network`, `options` | `Network`: the public API and its options |
+//! | `world` | `SimWorld`: all components, and the event loop |
+//! | `event_queue`, `input` | scheduled events, virtual time and node inputs |
+//! | `hosts`, `process`, `clock`, `tls` | hosts and their processes, clocks and credentials |
+//! | `udp`, `tcp`, `port_check`, `net_context` | transport models |
+//! | `views`, `invariants` | the views reported by nodes, and the invariant checks |
 
 pub(crate) mod clock;
 pub(crate) mod event_queue;

@@ -1,4 +1,4 @@
-//! [`NetContext`]: what the UDP and TCP models need to send packets.
+//! The context that the UDP and TCP models need to send packets.
 
 use super::event_queue::EventQueue;
 use super::hosts::HostTable;
@@ -6,7 +6,7 @@ use super::input::ScheduledEvent;
 use crate::model::fabric::NetworkFabric;
 use crate::transcript::Transcript;
 
-/// The parts of the world that the UDP and TCP models borrow for one call.
+/// World state that the UDP and TCP models borrow for the duration of a call.
 #[derive(Debug)]
 pub(crate) struct NetContext<'a> {
     pub(crate) fabric: &'a mut NetworkFabric<ScheduledEvent>,

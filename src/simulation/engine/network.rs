@@ -1,7 +1,7 @@
-//! [`Network`]: the virtual network, as tests, examples and scenarios use it.
+//! The state machine simulator's public API, used by tests, examples and scenarios.
 //!
-//! The network adds nodes, injects faults, advances time, and shows the views of nodes. The parts
-//! in its [`SimWorld`] do the work.
+//! [`Network`] has methods for adding nodes, injecting faults, advancing time and inspecting views.
+//! It delegates the actual work to [`SimWorld`].
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -28,15 +28,17 @@ use phalanx_protocol::membership::{
 use phalanx_time::{Timestamp, WallClock};
 use phalanx_trust::TlsContext;
 
-/// Nodes on a virtual network in virtual time. See the [module](crate).
+/// A simulated network of membership state machines, running in virtual time.
+///
+/// See the [module documentation](crate) for an example.
 #[derive(Debug)]
 pub struct Network {
     pub(crate) world: SimWorld,
 }
 
-// Setting up.
+// Setup.
 impl Network {
-    /// Creates a network without nodes. Its time starts at [`NetworkOptions::start`].
+    /// Creates an empty network whose clock starts at [`NetworkOptions::start`].
     #[must_use]
     pub fn new(options: NetworkOptions, seed: u64) -> Self {
         Self {
@@ -44,17 +46,17 @@ impl Network {
         }
     }
 
-    /// Adds a node at the address that it advertises. It does not run yet.
+    /// Adds a node at its advertised address, without starting it.
     ///
-    /// With TLS, `trust` has the node's credentials and truststore, and
-    /// [`MembershipOptions::certificate`] must be the hash of the same certificate. Its key must
-    /// make signatures of one length, as Ed25519 and RSA do and ECDSA does not. Otherwise
-    /// transcripts are not repeatable.
+    /// To enable TLS, pass the node's credentials and truststore in `trust` and set
+    /// [`MembershipOptions::certificate`] to the hash of the same certificate. Transcripts are only
+    /// reproducible if the key produces fixed-length signatures, so use Ed25519 or RSA rather than
+    /// ECDSA.
     ///
     /// # Panics
     ///
-    /// If the member id or the address is taken, or only one of `trust` and
-    /// [`MembershipOptions::certificate`] is given.
+    /// Panics if the member id or address is already in use, or if only one of `trust` and
+    /// [`MembershipOptions::certificate`] is set.
     pub fn add_node(
         &mut self,
         options: MembershipOptions,
@@ -73,8 +75,8 @@ impl Network {
         )
     }
 
-    /// Adds `count` plaintext nodes with default settings. The first node of the network is the
-    /// contact point of all of them.
+    /// Adds `count` plaintext nodes with default settings, all using the network's first node as
+    /// their contact point.
     pub fn add_plain_nodes(&mut self, count: u32) -> Vec<NodeId> {
         let first = self.nodes().first().copied();
         let first = first.map(|first| self.world.hosts[first].addr());
@@ -88,13 +90,15 @@ impl Network {
             .collect()
     }
 
-    /// Sets the link of one direction between two nodes.
+    /// Configures the link from one node to another. The opposite direction is unaffected.
     pub fn set_link(&mut self, from: NodeId, to: NodeId, link: LinkConfig) {
         self.world.fabric.set_link(from, to, link);
     }
 
-    /// Returns the events that a node has reported to applications since the last call, each with
-    /// its time. The first call returns nothing, and starts the recording.
+    /// Returns the timestamped events that a node has reported to its application since the last
+    /// call.
+    ///
+    /// Recording only starts with the first call, which returns an empty list.
     pub fn take_events(&mut self, node: NodeId) -> Vec<(Timestamp, Event)> {
         self.world.hosts[node].take_events()
     }
@@ -102,11 +106,11 @@ impl Network {
 
 // Time.
 impl Network {
-    /// Advances time.
+    /// Runs the simulation for `duration` of virtual time.
     ///
     /// # Errors
     ///
-    /// The first [`InvariantViolation`]. It stops the run permanently.
+    /// Returns the first [`InvariantViolation`], after which the run can't be continued.
     pub fn run_for(&mut self, duration: Duration) -> Result<(), InvariantViolation> {
         let end = self.now() + duration;
         while self.world.step(end) {}
@@ -114,13 +118,14 @@ impl Network {
         self.world.checker.violation().cloned().map_or(Ok(()), Err)
     }
 
-    /// Advances time until `is_done` returns true, or until `limit` has passed. Returns how long it
-    /// took, or `None`. `is_done` is called every `step`, so the result is late by at most one
-    /// `step`.
+    /// Runs the simulation until `is_done` returns `true` or `limit` elapses.
+    ///
+    /// Returns how long it took, or `None` if the limit was reached. `is_done` is only called once
+    /// per `step`, so the result may be up to one `step` too high.
     ///
     /// # Errors
     ///
-    /// As [`Network::run_for`].
+    /// Returns the same errors as [`Network::run_for`].
     pub fn run_until(
         &mut self,
         limit: Duration,
@@ -139,18 +144,18 @@ impl Network {
     }
 }
 
-// Starts and ends of nodes.
+// Starting and stopping nodes.
 impl Network {
-    /// Starts a node. It keeps nothing from its earlier processes.
+    /// Starts a node in a fresh process, with no state carried over from earlier ones.
     ///
     /// # Panics
     ///
-    /// If the node is running.
+    /// Panics if the node is already running.
     pub fn start(&mut self, node: NodeId) {
         self.world.start(node);
     }
 
-    /// Starts every node that is not running.
+    /// Starts every node that isn't already running.
     pub fn start_all(&mut self) {
         for node in self.nodes() {
             if !self.is_running(node) {
@@ -159,7 +164,8 @@ impl Network {
         }
     }
 
-    /// Kills a process. Its kernel closes its connections, and the process sends nothing more.
+    /// Kills a node's process. The process sends nothing further, and the kernel closes its
+    /// connections.
     pub fn crash(&mut self, node: NodeId) {
         if self.is_running(node) {
             self.world
@@ -168,8 +174,9 @@ impl Network {
         }
     }
 
-    /// Makes a host vanish with its process, as after a power loss. It sends nothing, not even
-    /// resets, until the node is started again.
+    /// Makes a node's host disappear, as if it had lost power.
+    ///
+    /// The host sends nothing, not even TCP resets, until the node is started again.
     pub fn vanish(&mut self, node: NodeId) {
         if self.is_running(node) {
             self.world
@@ -178,15 +185,16 @@ impl Network {
         }
     }
 
-    /// Kills a process, if it is running, and starts it again immediately.
+    /// Kills a node if it is running, then immediately starts it again.
     pub fn restart(&mut self, node: NodeId) {
         self.crash(node);
         self.start(node);
     }
 
-    /// Kills a process, if it is running, and restarts it immediately at another address. If
-    /// another node had the new address, that node no longer receives packets, but it can still
-    /// send.
+    /// Kills a node if it is running, then immediately restarts it at a new address.
+    ///
+    /// If another node was using that address, it can still send packets but will no longer receive
+    /// any.
     pub fn restart_at(&mut self, node: NodeId, addr: SocketAddr) {
         self.crash(node);
         self.world.hosts.move_to(node, addr);
@@ -195,7 +203,9 @@ impl Network {
         self.start(node);
     }
 
-    /// Asks a node to leave. It stops when others have acknowledged that, or after
+    /// Asks a node to leave gracefully.
+    ///
+    /// The node stops once other members have acknowledged the leave, or after
     /// [`leave_timeout`](NetworkOptions::leave_timeout).
     pub fn leave(&mut self, node: NodeId) {
         let now = self.world.time_at(node);
@@ -208,12 +218,12 @@ impl Network {
         }
     }
 
-    /// Gives other settings and credentials to a node that does not run. It keeps its address.
+    /// Replaces a stopped node's settings and credentials, keeping its address.
     ///
     /// # Panics
     ///
-    /// If the node is running, the member id differs, or only one of `trust` and
-    /// [`MembershipOptions::certificate`] is given.
+    /// Panics if the node is running, if the member id differs, or if only one of `trust` and
+    /// [`MembershipOptions::certificate`] is set.
     pub fn configure(
         &mut self,
         node: NodeId,
@@ -225,25 +235,25 @@ impl Network {
             .record_node_event(node, None, "is given other settings");
     }
 
-    /// Gives a node other credentials and another truststore. A running process keeps its present
-    /// ones until it is restarted.
+    /// Replaces a node's credentials and truststore, taking effect the next time it starts.
     ///
     /// # Panics
     ///
-    /// If the node has no TLS.
+    /// Panics if the node has TLS disabled.
     pub fn set_trust(&mut self, node: NodeId, trust: TlsContext) {
         self.world.hosts.set_trust(node, trust);
         self.world
             .record_node_event(node, None, "is given other certificates");
     }
 
-    /// Gives a node other certificate files. A running process reloads them immediately, as in
-    /// production. It trusts its previous anchors for the time `overlap`, or until no member needs
-    /// them.
+    /// Replaces a node's certificate files and, if it is running, reloads them immediately.
+    ///
+    /// As in production, the node keeps trusting its old anchors until `overlap` elapses or no
+    /// member needs them any more.
     ///
     /// # Panics
     ///
-    /// If the node has no TLS.
+    /// Panics if the node has TLS disabled.
     pub fn renew_certificate(&mut self, node: NodeId, trust: TlsContext, overlap: Duration) {
         self.set_trust(node, trust.clone());
         let host = &self.world.hosts[node];
@@ -260,15 +270,17 @@ impl Network {
 
 // Faults.
 impl Network {
-    /// Activates a rule, behind the rules that are already active. All rules take part. The first
-    /// one that sets a latency decides the latency.
+    /// Adds a fault rule.
+    ///
+    /// All active rules apply, in the order they were added. If several set a latency, the first
+    /// one wins.
     pub fn add_rule(&mut self, rule: FaultRule) -> RuleId {
         let now = self.now();
         let world = &mut self.world;
         world.fabric.add_rule(now, rule, &mut world.transcript)
     }
 
-    /// Removes a rule. Stalled connections resume, and held datagrams are delivered.
+    /// Removes a rule, resuming stalled connections and delivering any datagrams it held back.
     pub fn remove_rule(&mut self, rule: RuleId) {
         let now = self.now();
         let world = &mut self.world;
@@ -282,8 +294,10 @@ impl Network {
         }
     }
 
-    /// Changes the clocks of a node. A jump of the wall clock affects a running process only when
-    /// it checks the dates of certificates.
+    /// Adjusts a node's clocks.
+    ///
+    /// A running process is notified of the new wall-clock time and uses it to check certificate
+    /// dates, but its timers only follow the monotonic clock.
     pub fn set_clock(&mut self, node: NodeId, clocks: ClockSelection, change: ClockChange) {
         self.world
             .record_node_event(node, None, &format!("{clocks} {change}"));
@@ -297,16 +311,20 @@ impl Network {
         });
     }
 
-    /// Multiplies a node's [`service_time`](NetworkOptions::service_time) by `factor`. This does
-    /// not slow a node whose service time is zero.
+    /// Slows a node down by multiplying its [`service_time`](NetworkOptions::service_time) by
+    /// `factor`.
+    ///
+    /// This has no effect if the service time is zero.
     pub fn slow(&mut self, node: NodeId, factor: u32) {
         self.world.hosts[node].service_time.factor = factor;
         self.world
             .record_node_event(node, None, &format!("is slowed {factor} times"));
     }
 
-    /// Pauses a process, as SIGSTOP does. Its messages wait in its sockets. When these are full,
-    /// the newest datagrams are lost. No timer fires.
+    /// Pauses a node's process, like SIGSTOP.
+    ///
+    /// Timers don't fire while the process is paused, and incoming messages queue up in its
+    /// sockets. Once the receive buffer is full, new datagrams are dropped.
     pub fn pause(&mut self, node: NodeId) {
         if let Some(process) = self.world.hosts.process_mut(node) {
             process.inputs.pause();
@@ -315,8 +333,7 @@ impl Network {
         }
     }
 
-    /// Resumes a paused process. It first receives the queued messages, and then its overdue timers
-    /// fire.
+    /// Resumes a paused process, which handles its queued messages before any overdue timers.
     pub fn resume(&mut self, node: NodeId) {
         let process = self.world.hosts.process_mut(node);
         let resumed = process.and_then(|process| process.inputs.resume());
@@ -332,20 +349,22 @@ impl Network {
         }
     }
 
-    /// Resets all connections of a node at both ends, like a firewall that loses its state.
+    /// Resets all of a node's connections at both ends, like a firewall that has lost its state.
     pub fn reset_connections(&mut self, node: NodeId) {
         self.end_connections(node, "has all its connections reset", || TcpSegment::Reset);
     }
 
-    /// Silently drops all packets of the connections that a node has now, like a firewall after a
-    /// failover. New connections and datagrams pass. [`Network::heal`] does not undo this.
+    /// Silently drops all packets on a node's existing connections, like a firewall after a
+    /// failover.
+    ///
+    /// New connections and datagrams are unaffected. [`Network::heal`] doesn't undo this.
     pub fn blackhole_connections(&mut self, node: NodeId) {
         self.world
             .record_node_event(node, None, "has all its connections blackholed");
         self.world.tcp.blackhole(node);
     }
 
-    /// Closes all connections of a node at both ends, like a proxy beside the node that restarts.
+    /// Closes all of a node's connections at both ends, as if a sidecar proxy had restarted.
     pub fn restart_proxy(&mut self, node: NodeId) {
         self.end_connections(node, "has its proxy restarted", || TcpSegment::Fin);
     }
@@ -365,9 +384,10 @@ impl Network {
         }
     }
 
-    /// Makes an attacker send a datagram to a node. If the attacker replays or changes a member's
-    /// datagram, it also spoofs the address of that member. It captures datagrams only with
-    /// [`NetworkOptions::eavesdrop`].
+    /// Sends a forged datagram to a node from a simulated attacker.
+    ///
+    /// When replaying or modifying a member's datagram, the attacker also spoofs that member's
+    /// address. It can only capture datagrams if [`NetworkOptions::eavesdrop`] is enabled.
     pub fn send_forged(&mut self, to: NodeId, forgery: ForgeryKind) {
         if let Some(input) = self.world.udp.forge(forgery) {
             let now = self.now();
@@ -375,8 +395,9 @@ impl Network {
         }
     }
 
-    /// Ends every fault. Rules are removed, and paused, blocked or slowed nodes run normally again.
-    /// Links, clocks and certificates stay as they were set, and crashed nodes stay down.
+    /// Removes all fault rules and returns paused or slowed nodes to normal.
+    ///
+    /// Changes to links, clocks and certificates remain in place, and crashed nodes stay down.
     pub fn heal(&mut self) {
         let rules = self.world.fabric.rules().map(|(id, _)| id);
         for rule in rules.collect::<Vec<_>>() {
@@ -390,13 +411,13 @@ impl Network {
         }
     }
 
-    /// Ends every fault, waits until the liveness invariants hold, and checks that they still hold
-    /// later. Returns how long the healing took.
+    /// Heals the network, waits until the liveness invariants hold, and checks that they keep
+    /// holding. Returns how long recovery took.
     ///
     /// # Errors
     ///
-    /// The first [`InvariantViolation`] of a safety invariant, or of a liveness invariant that did
-    /// not hold in time.
+    /// Returns the first [`InvariantViolation`], whether a safety invariant was broken or a
+    /// liveness invariant wasn't met in time.
     pub fn heal_and_check(
         &mut self,
         recovery: &RecoveryOptions,
@@ -410,8 +431,7 @@ impl Network {
             let world = &network.world;
             check(&world.hosts, world.checker.views(), &groups)
         };
-        // A large cluster is checked less often, because the cost of a check grows with the square
-        // of the number of nodes.
+        // The check is quadratic in the number of nodes, so run it less often in large clusters.
         let is_large = self.world.hosts.len() > 200;
         let step = Duration::from_millis(if is_large { 1_000 } else { 100 });
         let took = self.run_until(recovery.timeout, step, |network| {
@@ -433,8 +453,9 @@ impl Network {
 
 // Inputs from outside the network.
 impl Network {
-    /// Gives a command to a running node, and executes the node's requests. Returns `None` if the
-    /// node does not run.
+    /// Runs a command on a node's state machine and carries out the resulting outputs.
+    ///
+    /// Returns `None` if the node isn't running.
     pub fn command<T>(
         &mut self,
         node: NodeId,
@@ -449,8 +470,9 @@ impl Network {
         Some(outcome)
     }
 
-    /// Gives a running node a datagram immediately, which seems to come from `from`. Returns `None`
-    /// if the node does not run.
+    /// Immediately delivers a datagram to a node as if it came from `from`.
+    ///
+    /// Returns `None` if the node isn't running.
     ///
     /// ```
     /// # use phalanx_simulation::{Network, NetworkOptions};
@@ -475,34 +497,36 @@ impl Network {
     }
 }
 
-// Views.
+// Inspection.
 impl Network {
-    /// Returns the virtual time.
+    /// Returns the current virtual time.
     #[must_use]
     pub const fn now(&self) -> Timestamp {
         self.world.now()
     }
 
-    /// Returns the time as a node's process sees it, or the node's wall clock if it does not run.
+    /// Returns the current time as seen by a node's process, or its wall clock if it isn't running.
     #[must_use]
     pub fn time_at(&self, node: NodeId) -> Timestamp {
         self.world.time_at(node)
     }
 
-    /// Returns all nodes, in the order in which they were added.
+    /// Returns all nodes in the order they were added.
     #[must_use]
     pub fn nodes(&self) -> Vec<NodeId> {
         self.world.hosts.nodes().collect()
     }
 
-    /// Returns the state machine of a node, or `None` if the node does not run.
+    /// Returns a node's state machine, or `None` if the node isn't running.
     #[must_use]
     pub fn membership(&self, node: NodeId) -> Option<&Membership> {
         self.world.membership(node)
     }
 
-    /// Removes the state machine of a node and returns it unchanged, so that a caller can drive it.
-    /// The process ends as in a crash.
+    /// Takes a node's state machine out of the network so that you can drive it yourself.
+    ///
+    /// The state machine is returned as is. To the rest of the network, the node appears to have
+    /// crashed.
     pub fn take_membership(&mut self, node: NodeId) -> Option<Membership> {
         let process = self.world.end_process(node)?;
         Some(process.membership)
@@ -514,22 +538,22 @@ impl Network {
         self.world.hosts.process(node).is_some()
     }
 
-    /// Returns the state that one running node has recorded for another, or `None` if it has no
-    /// record or does not run.
+    /// Returns the state of `subject` in `observer`'s view.
+    ///
+    /// Returns `None` if the observer isn't running or has no record of the subject.
     #[must_use]
     pub fn state_seen_by(&self, observer: NodeId, subject: NodeId) -> Option<MemberState> {
         self.world.checker.views().state(observer, subject)
     }
 
-    /// Returns the number of live members in a node's view, itself included, or 0 if the node does
-    /// not run.
+    /// Returns how many live members a node sees, including itself, or 0 if it isn't running.
     #[must_use]
     pub fn live_members_seen_by(&self, observer: NodeId) -> usize {
         let others = self.world.checker.views().live(observer);
         usize::from(self.is_running(observer)) + others
     }
 
-    /// Returns whether every running node sees exactly the running nodes as alive.
+    /// Returns `true` if every running node sees all running nodes as alive, and no others as live.
     #[must_use]
     pub fn views_are_complete(&self) -> bool {
         let mut running = self.nodes();
@@ -538,7 +562,7 @@ impl Network {
             let state = self.state_seen_by(observer, subject);
             observer == subject || state == Some(MemberState::Alive)
         };
-        // The numbers are compared first, because that is cheap.
+        // Compare the counts first, since that's cheap.
         let counts_agree =
             |observer: &NodeId| self.live_members_seen_by(*observer) == running.len();
         let sees_all =
@@ -546,7 +570,7 @@ impl Network {
         running.iter().all(counts_agree) && running.iter().all(sees_all)
     }
 
-    /// Returns the traffic that a node has sent in all its processes.
+    /// Returns the traffic a node has sent, accumulated across restarts.
     #[must_use]
     pub fn traffic(&self, node: NodeId) -> &NodeTraffic {
         self.world.fabric.traffic(node)

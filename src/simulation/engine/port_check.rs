@@ -1,5 +1,4 @@
-//! How hosts respond to a [`PortCheckSyn`], a TCP connection that only tests whether a process
-//! listens.
+//! Simulates port checks, which open a TCP connection just to see whether a process is listening.
 //!
 //! ```text
 //! node                                host
@@ -7,12 +6,12 @@
 //!   | <-------------------- SYN-ACK, RST |   no process: RST
 //! ```
 //!
-//! The check times out if the host has vanished, the path is cut, or a packet is lost, because a
-//! lost SYN is retransmitted only after a second. A firewall that rejects connections refuses this
-//! one immediately.
+//! The check times out if the host has vanished or the path is cut. Losing a single packet has the
+//! same effect, since a SYN is only retransmitted after a second. A firewall that rejects
+//! connections refuses the check immediately.
 //!
-//! Like the real driver, the node keeps an accepted connection open for the wait of the check. If
-//! the listener is closed by then, the node tries once more.
+//! Like the real driver, the node holds an accepted connection open for the requested wait, and
+//! tries once more if the listener closes in the meantime.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -28,7 +27,7 @@ use phalanx_gossip::swim::{PORT_CHECK_TIMEOUT, PortState};
 use phalanx_time::Timestamp;
 
 impl PortCheckSyn {
-    /// Sends the SYN of a node. The node always gets exactly one result.
+    /// Starts a port check. The node always receives exactly one result.
     pub(crate) fn begin(
         net: &mut NetContext<'_>,
         node: NodeId,
@@ -70,7 +69,7 @@ impl PortCheckSyn {
         }
     }
 
-    /// Handles the SYN at the host, whose kernel responds immediately.
+    /// Handles the SYN arriving at the host, whose kernel responds immediately.
     pub(crate) fn arrive(self, net: &mut NetContext<'_>) {
         if !net.hosts[self.host].is_reachable {
             return self.respond(net, self.deadline, PortState::NoResponse);
@@ -88,7 +87,7 @@ impl PortCheckSyn {
         }
     }
 
-    /// Reports an open port, or tries again if the host has reset the connection.
+    /// Reports the port as open, or retries if the host has reset the connection.
     pub(crate) fn finish_wait(mut self, net: &mut NetContext<'_>) {
         let now = net.queue.now();
         if self.listener_closes_at(net) > now || !is_path_open(net, self.node, self.host) {
@@ -106,7 +105,7 @@ impl PortCheckSyn {
         }
     }
 
-    /// Sends a segment. Returns when it arrives, or `None` if that is too late.
+    /// Sends a segment and returns its arrival time, or `None` if it would miss the deadline.
     fn send(self, net: &mut NetContext<'_>, from: NodeId, to: NodeId) -> Option<Timestamp> {
         let now = net.queue.now();
         let at = if is_path_open(net, from, to) {

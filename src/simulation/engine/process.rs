@@ -1,17 +1,16 @@
-//! [`SimProcess`]: one process of a node. It drives the node's state machine, as a node's driver
-//! does in production.
+//! A simulated process, which drives a node's state machine in place of the production driver.
 //!
-//! The world gives the process its inputs, and executes its requests. The process owns its state
-//! machine and its [`InputQueue`]. The queue decides how fast messages are processed, and
-//! how the process behaves in these states:
+//! The world feeds inputs to a [`SimProcess`] and carries out its requests. The process owns the
+//! state machine and an [`InputQueue`], which controls how quickly messages are handled and what
+//! happens while the process is busy or paused:
 //!
 //! | | messages | timers | sends |
 //! |---|---|---|---|
-//! | busy | wait their turn, each takes the service time | on time | immediately |
-//! | paused | wait; at the end they come first | fire late, after the waiting messages | none |
+//! | busy | queued, each taking the service time | fire on time | immediate |
+//! | paused | queued, and handled first on resuming | fire late, after the queued messages | none |
 //!
-//! Messages wait in the order in which they came. Datagrams that find the receive buffer full are
-//! lost, because the kernel drops the newest. The bytes of connections wait at their senders.
+//! Messages are handled in arrival order. When the receive buffer is full, new datagrams are
+//! dropped, as they are by the kernel, while stream data waits at the sender.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -28,24 +27,22 @@ use phalanx_protocol::membership::Membership;
 use phalanx_time::Timestamp;
 use phalanx_trust::TlsContext;
 
-/// The bytes that the kernel counts against a receive buffer in addition to the payload. They were
-/// measured on Linux with datagrams of 400 bytes.
+/// Per-datagram overhead that the kernel charges against the receive buffer, as measured on Linux
+/// with 400-byte datagrams.
 const DATAGRAM_OVERHEAD: usize = 404;
 
-/// One process of a node.
 #[derive(Debug)]
 pub(crate) struct SimProcess {
     pub(crate) membership: Membership,
     pub(crate) inputs: InputQueue,
-    /// The values of its clocks at its start, from which it computes the time.
+    /// The clock readings at startup, from which the process's time is derived.
     pub(crate) at_start: StartClocks,
     pub(crate) credentials: Option<HostCredentials>,
-    /// The time at which the state machine wants to be woken, by the clock of the process.
+    /// When the state machine wants to be woken, in process time.
     pub(crate) wakeup: Option<Timestamp>,
-    /// The time at which the queue will wake the process, by the clock of the network. It is no
-    /// later than `wakeup`.
+    /// When the event queue will wake the process, in network time. Never later than `wakeup`.
     pub(crate) timer: Option<Timestamp>,
-    /// True if the node has left or stopped. The process ends when its state machine has no more
+    /// Set once the node has left or stopped. The process exits after draining its remaining
     /// outputs.
     pub(crate) is_ending: bool,
 }
@@ -67,10 +64,10 @@ impl SimProcess {
         }
     }
 
-    /// Reports an event of a connection to the state machine.
+    /// Passes a connection event to the state machine.
     pub(crate) fn handle_stream(&mut self, now: Timestamp, event: TcpEvent) {
         match event {
-            // The state machine itself refuses a node that breaks the protocol.
+            // The state machine handles protocol violations itself by refusing the peer.
             TcpEvent::Frame(link, frame) => {
                 let _ = self.membership.handle_frame(now, link, frame);
             }
@@ -79,7 +76,7 @@ impl SimProcess {
         }
     }
 
-    /// Passes the response to one of its requests to the state machine.
+    /// Passes a driver response to the state machine.
     pub(crate) fn handle_response(&mut self, now: Timestamp, response: DriverResponse) {
         let membership = &mut self.membership;
         match response {
@@ -108,7 +105,7 @@ impl SimProcess {
         }
     }
 
-    /// Loads new certificate files, as a node does in production.
+    /// Reloads the certificate files the way a production node does.
     pub(crate) fn reload_certificates(
         &mut self,
         now: Timestamp,
@@ -123,7 +120,7 @@ impl SimProcess {
         self.membership.offer_certificate(now, offer);
     }
 
-    /// Drops previous trust anchors that no member needs. Returns whether some are left.
+    /// Drops old trust anchors that no member needs any more. Returns `true` if some remain.
     pub(crate) fn review_trust(&mut self, now: Timestamp, date: Timestamp) -> bool {
         let members: Vec<_> = self.membership.certificates().all().cloned().collect();
         let rotation = self.cert_rotation();
@@ -143,8 +140,7 @@ impl SimProcess {
             .cert_rotation()
     }
 
-    /// Sets the timer, unless a timer that fires no later is already set. Returns whether it was
-    /// set.
+    /// Sets the timer unless it is already due to fire by `at`. Returns `true` if it changed.
     pub(crate) fn set_timer(&mut self, at: Timestamp) -> bool {
         let is_earlier = self.timer.is_none_or(|timer| timer > at);
         if is_earlier {
@@ -153,14 +149,14 @@ impl SimProcess {
         is_earlier
     }
 
-    /// Handles a timer that fires. Returns whether the process must be woken. It must not if
-    /// another timer has replaced this one, or if no timers fire in its present state.
+    /// Handles a timer event and returns whether to wake the process. The event is ignored if the
+    /// timer has been superseded or timers are suspended.
     pub(crate) fn handle_timer(&mut self, now: Timestamp) -> bool {
         self.timer.take_if(|timer| *timer == now).is_some() && self.inputs.timers_enabled()
     }
 }
 
-/// The time that a node needs for each message.
+/// How long a node takes to process each message.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ServiceTime {
     pub(crate) per_message: Duration,
@@ -175,8 +171,8 @@ impl ServiceTime {
         }
     }
 
-    /// Returns the time that an input takes. Only datagrams and frames take any time, because the
-    /// kernel or another thread does the rest.
+    /// Returns how long `input` takes to process. Only datagrams and frames take time, since the
+    /// kernel or another thread handles everything else.
     pub(crate) fn for_input(self, input: &NodeInput) -> Duration {
         match input {
             NodeInput::Datagram { .. } | NodeInput::Segment(_, TcpSegment::Frame(..)) => {
@@ -187,28 +183,26 @@ impl ServiceTime {
     }
 }
 
-/// The input that a process works on, and the inputs that wait.
+/// A process's pending inputs, including the one in progress.
 #[derive(Debug, Default)]
 pub(crate) struct InputQueue {
     inbox: VecDeque<NodeInput>,
     datagram_bytes: usize,
-    /// The time at which the process is done with the first input in `inbox`, if it has begun with
-    /// it.
+    /// When the first input in `inbox` will be finished, or `None` if it hasn't been started.
     done_at: Option<Timestamp>,
     paused: bool,
-    /// The number of inputs that still wait since a pause. Timers fire after them.
+    /// How many inputs are left over from a pause. Timers are suspended until this reaches zero.
     backlog: usize,
 }
 
 impl InputQueue {
-    /// Pauses the process.
     pub(crate) const fn pause(&mut self) {
         self.paused = true;
         self.done_at = None;
     }
 
-    /// Resumes a paused process. Returns whether inputs are queued, or `None` if the process was
-    /// not paused.
+    /// Resumes the process and returns whether any inputs are queued, or `None` if it wasn't
+    /// paused.
     pub(crate) fn resume(&mut self) -> Option<bool> {
         if !self.paused {
             return None;
@@ -218,7 +212,7 @@ impl InputQueue {
         Some(self.backlog > 0)
     }
 
-    /// Queues an input. Drops a datagram if the receive buffer is full.
+    /// Queues an input, dropping datagrams that don't fit in the receive buffer.
     pub(crate) fn push(&mut self, input: NodeInput, receive_buffer: usize) {
         let bytes = buffered_len(&input);
         if bytes == 0 || self.datagram_bytes + bytes <= receive_buffer {
@@ -227,7 +221,7 @@ impl InputQueue {
         }
     }
 
-    /// Begins with the next input, if the process is free. Returns when that input is done.
+    /// Starts on the next input if the process is free, returning when it will finish.
     pub(crate) fn begin_next(
         &mut self,
         now: Timestamp,
@@ -242,8 +236,7 @@ impl InputQueue {
         Some(now + duration)
     }
 
-    /// Returns whether the process is done with an input now. A pause cancels the
-    /// input's time.
+    /// Returns whether the current input finishes at `now`. Pausing discards any progress on it.
     pub(crate) fn is_done(&self, now: Timestamp) -> bool {
         self.done_at == Some(now)
     }
@@ -255,21 +248,20 @@ impl InputQueue {
         Some(input)
     }
 
-    /// Counts an input that was processed. Returns whether it was the last one that had waited
-    /// through a pause.
+    /// Counts a processed input, returning `true` if it was the last of the backlog from a pause.
     pub(crate) const fn catch_up(&mut self) -> bool {
         let is_behind = self.backlog > 0;
         self.backlog = self.backlog.saturating_sub(1);
         is_behind && self.backlog == 0
     }
 
-    /// Returns the number of waiting inputs, including the one that the process works on.
+    /// Returns the number of pending inputs, including the one in progress.
     #[cfg(test)]
     pub(crate) fn waiting(&self) -> usize {
         self.inbox.len()
     }
 
-    /// Returns the ends of connections with frames that the process has not read.
+    /// Returns the endpoints with unread frames.
     pub(crate) fn unread_ends(&self) -> Vec<TcpEndpointId> {
         let end = |input: &NodeInput| match input {
             NodeInput::Segment(end, TcpSegment::Frame(..)) => Some(*end),
@@ -278,18 +270,17 @@ impl InputQueue {
         self.inbox.iter().filter_map(end).collect()
     }
 
-    /// Returns whether timers fire.
     pub(crate) const fn timers_enabled(&self) -> bool {
         !self.paused && self.backlog == 0
     }
 
-    /// Returns whether the process can receive an input immediately.
+    /// Returns whether the process can handle an input immediately.
     pub(crate) fn is_idle(&self) -> bool {
         !self.paused && self.inbox.is_empty()
     }
 }
 
-/// Returns the bytes that an input takes in the receive buffer.
+/// Returns how much receive buffer space an input uses, in bytes.
 fn buffered_len(input: &NodeInput) -> usize {
     match input {
         NodeInput::Datagram { payload, .. } => payload.len() + DATAGRAM_OVERHEAD,

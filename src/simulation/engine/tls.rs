@@ -1,19 +1,18 @@
-//! [`HostCredentials`], with which a node proves who it is, and [`TlsFlights`], the sizes of a TLS
-//! handshake.
+//! Node credentials and a model of the TLS handshake.
 //!
-//! The record layer is modelled and does not run. A handshake takes the round trips of TLS 1.3 (RFC
-//! 8446 §2) and the bytes below, and both nodes then have the same exporter value. Certificates are
-//! real, and [`TlsContext`] verifies their chains.
+//! No encryption actually takes place. A handshake costs the same round trips as TLS 1.3 (RFC 8446
+//! §2) and the bytes listed below, and leaves both nodes with the same exporter value. Certificates
+//! are real, however, and their chains are verified by [`TlsContext`].
 //!
-//! The sizes are those of rustls with the settings of this project: hybrid key exchange
-//! X25519MLKEM768, AES-256-GCM with SHA-384, ALPN, no tickets. `tests/it/tls/handshake_sizes.rs`
-//! compares them with real handshakes.
+//! The sizes match rustls as Phalanx configures it: X25519MLKEM768 hybrid key exchange, AES-256-GCM
+//! with SHA-384, ALPN and no session tickets. `tests/it/tls/handshake_sizes.rs` checks them against
+//! real handshakes.
 //!
 //! | flight | from | messages | bytes |
 //! |---|---|---|---|
 //! | 1 | dialer | ClientHello | 1,444 |
-//! | 2 | listener | ServerHello, EncryptedExtensions, Certificate, CertificateVerify, Finished | 1,333 + 5 and its length for each certificate + the signature |
-//! | 3 | dialer | Finished | 80, and the same for its certificates if they are requested |
+//! | 2 | listener | ServerHello, EncryptedExtensions, Certificate, CertificateVerify, Finished | 1,333, plus each certificate's length + 5, plus the signature |
+//! | 3 | dialer | Finished | 80, plus certificates and signature as above if requested |
 
 use rustls::pki_types::CertificateDer;
 
@@ -22,7 +21,7 @@ use phalanx_node::security::rotation::CertRotation;
 use phalanx_protocol::membership::SharedInterners;
 use phalanx_trust::{ClientAuth, TlsContext};
 
-/// The certificates, the key and the truststore of a node.
+/// A node's certificates, private key and truststore.
 #[derive(Clone, Debug)]
 pub(crate) struct HostCredentials {
     rotation: CertRotation,
@@ -48,7 +47,7 @@ impl HostCredentials {
         &mut self.rotation
     }
 
-    /// Selects the certificate that this identity names, so that the node presents it.
+    /// Switches to presenting the certificate named in `identity`.
     pub(crate) fn present(&mut self, identity: &SignedIdentity) {
         let fields = IdentityClaims::decode(&identity.claims);
         let leaf = fields.expect("encoded by our own code").leaf;
@@ -58,7 +57,7 @@ impl HostCredentials {
         }
     }
 
-    /// Returns the hash of the node's own certificate.
+    /// Returns the hash of the node's leaf certificate.
     pub(crate) const fn leaf(&self) -> [u8; 32] {
         self.leaf
     }
@@ -67,12 +66,10 @@ impl HostCredentials {
         self.flights
     }
 
-    /// Returns whether the node requests client certificates.
     pub(crate) fn requests_client_certificate(&self) -> bool {
         self.trust().client_auth() != ClientAuth::None
     }
 
-    /// Signs the claims of an identity.
     pub(crate) fn sign(&mut self, claims: Vec<u8>) -> SignedIdentity {
         let signer = self.rotation.signer(&claims);
         let signature = signer.sign_identity(&claims).expect("signing cannot fail");
@@ -86,25 +83,26 @@ impl HostCredentials {
     }
 }
 
-/// The size of each flight of a handshake in bytes, with TLS records, but without TCP and IP.
+/// The size of each TLS handshake flight in bytes, including record overhead but not TCP or IP
+/// headers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TlsFlights {
     /// The dialer's first flight.
     pub client_hello: usize,
     /// The listener's only flight.
     pub server: usize,
-    /// The dialer's last flight, without a certificate.
+    /// The dialer's final flight, without a client certificate.
     pub client_finished: usize,
-    /// The bytes that a certificate adds to the dialer's last flight, if the listener requests one.
+    /// The extra bytes in the dialer's final flight if the listener requests a client certificate.
     pub client_certificate: usize,
 }
 
 impl TlsFlights {
-    /// Returns the flights of a node with these credentials.
+    /// Computes the flight sizes for a node with the given credentials.
     ///
     /// # Panics
     ///
-    /// If the key cannot sign.
+    /// Panics if signing with the private key fails.
     #[must_use]
     pub fn of(trust: &TlsContext) -> Self {
         let proof = proof_len(trust);
@@ -117,21 +115,20 @@ impl TlsFlights {
     }
 }
 
-/// Returns the bytes that TLS records add to a payload. Each 16 KiB need a header and a tag (RFC
-/// 8446 §5.2).
+/// Returns the TLS record overhead for a payload, which is one header and tag per 16 KiB (RFC 8446
+/// §5.2).
 pub(crate) const fn records_len(len: usize) -> usize {
     len.div_ceil(RECORD_LEN_MAX) * RECORD_OVERHEAD
 }
 
-/// Returns the length of the messages Certificate and CertificateVerify.
+/// Returns the combined length of the Certificate and CertificateVerify messages.
 fn proof_len(trust: &TlsContext) -> usize {
     let entry = |certificate: &CertificateDer<'_>| 3 + certificate.len() + 2;
     let entries: usize = trust.chain().iter().map(entry).sum();
     CERTIFICATE_LEN + entries + CERTIFICATE_VERIFY_LEN + signature_len(trust)
 }
 
-/// Returns the length of a signature. ECDSA's signatures differ in length, so the longest possible
-/// length counts.
+/// Returns the signature length, using the maximum for ECDSA, whose signatures vary in length.
 fn signature_len(trust: &TlsContext) -> usize {
     let signature = trust.sign_identity(&[]).expect("signing cannot fail");
     match signature.scheme {
@@ -143,19 +140,18 @@ fn signature_len(trust: &TlsContext) -> usize {
 }
 
 const RECORD_LEN_MAX: usize = 16 * 1024;
-/// A header, the inner content type and a tag.
+/// The record header, inner content type and tag.
 const RECORD_OVERHEAD: usize = 5 + 1 + 16;
 const CLIENT_HELLO_LEN: usize = 1_444;
-/// ServerHello with its key share, and the record that older middleboxes expect (RFC 8446 appendix
-/// D.4).
+/// ServerHello with its key share, plus the middlebox compatibility record (RFC 8446 appendix D.4).
 const SERVER_HELLO_LEN: usize = 1_215 + 6;
-/// EncryptedExtensions with the application protocol, and Finished, in one record.
+/// A single record containing EncryptedExtensions (with ALPN) and Finished.
 const SERVER_FINISHED_LEN: usize = RECORD_OVERHEAD + 22 + 52;
-/// The message Certificate without entries.
+/// The Certificate message, excluding its entries.
 const CERTIFICATE_LEN: usize = 4 + 1 + 3;
-/// The message CertificateVerify without the signature.
+/// The CertificateVerify message, excluding the signature.
 const CERTIFICATE_VERIFY_LEN: usize = 4 + 2 + 2;
-/// The message Finished, and the record for older middleboxes.
+/// The Finished message, plus the middlebox compatibility record.
 const CLIENT_FINISHED_LEN: usize = 6 + RECORD_OVERHEAD + 52;
 
 #[cfg(test)]

@@ -1,6 +1,7 @@
-//! [`UdpStack`] sends the datagrams of hosts, and forges those of an attacker ([`ForgeryKind`]).
+//! Simulated UDP, including an attacker that forges datagrams.
 //!
-//! The attacker is not a member, but can capture all datagrams that members send.
+//! The attacker isn't a member, but it can capture every datagram that members send. See
+//! [`ForgeryKind`] for the forgeries it supports.
 
 use std::collections::VecDeque;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -11,11 +12,11 @@ use crate::model::nodes::NodeId;
 use crate::model::rng::SimRng;
 use crate::model::traffic::PacketKind;
 
-/// The most datagrams that an attacker stores.
+/// How many captured datagrams the attacker keeps.
 const CAPTURED_MAX: usize = 64;
-/// The longest datagram of random bytes.
+/// The maximum length of a random datagram.
 const RANDOM_LEN_MAX: u64 = 1_400;
-/// An address that no node has (RFC 5737).
+/// A documentation address (RFC 5737) that no node uses.
 const ATTACKER_ADDR: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::new(192, 0, 2, 66)), 26_502);
 
 /// How a datagram is forged.
@@ -33,11 +34,10 @@ pub enum ForgeryKind {
     Truncated,
 }
 
-/// The datagrams in flight.
 #[derive(Debug)]
 pub(crate) struct UdpStack {
     attacker: Attacker,
-    /// True if the attacker can read what members send.
+    /// Whether the attacker captures members' datagrams.
     eavesdrop: bool,
 }
 
@@ -53,7 +53,8 @@ impl UdpStack {
         }
     }
 
-    /// Returns a forged datagram, or `None` if it needs a captured datagram and there is none.
+    /// Forges a datagram. Returns `None` if that requires a captured datagram and there are none
+    /// yet.
     pub(crate) fn forge(&mut self, forgery: ForgeryKind) -> Option<NodeInput> {
         let (from, payload) = self.attacker.forge(forgery)?;
         Some(NodeInput::Datagram {
@@ -63,7 +64,7 @@ impl UdpStack {
         })
     }
 
-    /// Sends a datagram to the node at this address, if there is one.
+    /// Sends a datagram, dropping it if no node has the address.
     pub(crate) fn send(
         &mut self,
         net: &mut NetContext<'_>,
@@ -101,11 +102,10 @@ impl UdpStack {
     }
 }
 
-/// An attacker who captures all datagrams.
 #[derive(Debug)]
 struct Attacker {
     rng: SimRng,
-    /// Senders and payloads, the oldest first.
+    /// Sender addresses and payloads, oldest first.
     captured: VecDeque<(SocketAddr, Box<[u8]>)>,
 }
 
@@ -117,8 +117,8 @@ impl Attacker {
         self.captured.push_back((from, payload.into()));
     }
 
-    /// Returns a datagram and its spoofed sender, or `None` if it needs a captured datagram and
-    /// there is none.
+    /// Returns a spoofed source address and a payload, or `None` if nothing has been captured to
+    /// base them on.
     fn forge(&mut self, forgery: ForgeryKind) -> Option<(SocketAddr, Vec<u8>)> {
         if forgery == ForgeryKind::Random {
             let len = self.rng.between(1, RANDOM_LEN_MAX);

@@ -1,7 +1,5 @@
-//! [`ObservedViews`]: the view of every running node, rebuilt from the events that its state
-//! machine has reported.
-//!
-//! The checker compares these views with the invariants.
+//! Reconstructs each running node's view from the events it reports, for use by the invariant
+//! checks.
 
 use foldhash::HashMap;
 
@@ -9,16 +7,16 @@ use crate::model::nodes::NodeId;
 use phalanx_gossip::member::{Generation, Incarnation, MemberState, MemberVersion};
 use phalanx_time::Timestamp;
 
-/// The views of all nodes. The view of a node that does not run is empty.
+/// Every node's view. Stopped nodes have an empty view.
 #[derive(Debug, Default)]
 pub(crate) struct ObservedViews {
     versions: VersionInterner,
-    /// The views, by observer.
+    /// Indexed by observer.
     views: Vec<ObservedView>,
 }
 
 impl ObservedViews {
-    /// Empties the view of a node, because its process begins or ends.
+    /// Clears a node's view when its process starts or stops.
     pub(crate) fn clear(&mut self, observer: NodeId) {
         *self.view_mut(observer) = ObservedView::default();
     }
@@ -38,12 +36,10 @@ impl ObservedViews {
         view.live_max = view.live_max.max(view.live);
     }
 
-    /// Returns the record that a node has of a member, if any.
     pub(crate) fn get(&self, observer: NodeId, subject: NodeId) -> Option<ObservedRecord> {
         self.versions.unpack(self.packed_record(observer, subject)?)
     }
 
-    /// Returns only the state from that record.
     pub(crate) fn state(&self, observer: NodeId, subject: NodeId) -> Option<MemberState> {
         self.packed_record(observer, subject)?.state()
     }
@@ -59,7 +55,7 @@ impl ObservedViews {
         view.map_or(0, |view| view.suspects)
     }
 
-    /// Returns the highest number of other live members that the node has seen in this run.
+    /// Returns the peak number of other live members that a node has seen since it last started.
     pub(crate) fn live_max(&self, observer: NodeId) -> usize {
         let view = self.views.get(observer.index());
         view.map_or(0, |view| view.live_max)
@@ -79,31 +75,30 @@ impl ObservedViews {
     }
 }
 
-/// The view of one node.
 #[derive(Debug, Default)]
 struct ObservedView {
-    /// The records, by node.
+    /// Indexed by subject.
     records: Vec<PackedRecord>,
     live: usize,
     live_max: usize,
     suspects: usize,
 }
 
-/// The record that a node has of a member.
+/// What an observer knows about a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct ObservedRecord {
     pub(crate) version: MemberVersion,
-    /// The time of the last change, by the observer's own clock.
+    /// When the record last changed, according to the observer's clock.
     pub(crate) since: Timestamp,
 }
 
-/// The same record in twelve bytes, because there is one for each pair of nodes.
+/// An `ObservedRecord` packed into twelve bytes, since there is one for every pair of nodes.
 #[derive(Clone, Copy, Debug)]
 struct PackedRecord {
-    /// The lowest two bits are the state. The bits above are the version's number plus one. 0 means
-    /// that there is no record.
+    /// The state in the low two bits, and the version index plus one in the rest. Zero means no
+    /// record.
     version_and_state: u32,
-    /// A time in microseconds, in two halves, because a `u64` would need padding.
+    /// A timestamp in microseconds, split in two to avoid the padding a `u64` would need.
     since: [u32; 2],
 }
 
@@ -149,12 +144,11 @@ impl PackedRecord {
     }
 }
 
-/// Every generation and incarnation that any node has seen. A view has a small number instead of
-/// each.
+/// Interns generation and incarnation pairs so that views only need to store a small index.
 #[derive(Debug, Default)]
 struct VersionInterner {
     seen: Vec<(Generation, Incarnation)>,
-    // The map is never iterated, so its order cannot affect an output.
+    // Never iterated, so its order can't affect any output.
     indices: HashMap<(Generation, Incarnation), VersionIndex>,
 }
 

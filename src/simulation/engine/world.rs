@@ -1,9 +1,9 @@
-//! [`SimWorld`]: all parts of the virtual network, and the loop that gives each event to its node.
+//! The simulator's event loop, and the components it ties together.
 //!
-//! An event comes from the [`EventQueue`]. [`SimWorld::handle_input`] passes it to the state
-//! machine of its node. [`SimWorld::run_to_quiescence`] then polls the state machine for outputs,
-//! and [`SimWorld::handle_output`] executes each of them. For example, it sends, dials or signs.
-//! The step of the node ends when there are no more outputs.
+//! Each event popped from the [`EventQueue`] is passed to its node's state machine by
+//! [`SimWorld::handle_input`]. [`SimWorld::run_to_quiescence`] then polls for outputs, such as
+//! requests to send, dial or sign, and [`SimWorld::handle_output`] carries them out. The node's
+//! *step* ends when no outputs remain.
 //!
 //! ```text
 //! EventQueue ──event──▶ handle_input ──input──▶ Membership ──output──▶ handle_output
@@ -11,8 +11,8 @@
 //!     └──────────────── datagrams, segments, timers, responses ──────────────┘
 //! ```
 //!
-//! Parts never call the world. They borrow what they need for one call, and return the work that is
-//! left.
+//! Components never call back into the world. They borrow what they need for the duration of a call
+//! and return any follow-up work.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -43,7 +43,7 @@ use phalanx_protocol::membership::{
 };
 use phalanx_time::Timestamp;
 
-/// All parts of the virtual network.
+/// The complete state of a simulated network.
 #[derive(Debug)]
 pub(crate) struct SimWorld {
     pub(crate) options: NetworkOptions,
@@ -55,7 +55,7 @@ pub(crate) struct SimWorld {
     pub(crate) tcp: TcpStack,
     pub(crate) transcript: Transcript,
     pub(crate) checker: InvariantChecker,
-    /// Draws the time that signatures and verifications take.
+    /// The RNG for signing and verification delays.
     signing: SimRng,
     #[cfg(test)]
     pub(crate) fault_hooks: crate::tests::fault_injection::ActiveFaultHooks,
@@ -83,18 +83,16 @@ impl SimWorld {
         self.queue.now()
     }
 
-    /// Returns the time that the process of a node sees, or the node's wall clock if no process is
-    /// running.
+    /// Returns the current time as seen by a node's process, or its wall clock if it isn't running.
     pub(crate) fn time_at(&self, node: NodeId) -> Timestamp {
         self.hosts[node].time(self.now())
     }
 
-    /// Returns the state machine of a node, or `None` if the node does not run.
+    /// Returns a node's state machine, or `None` if the node isn't running.
     pub(crate) fn membership(&self, node: NodeId) -> Option<&Membership> {
         self.hosts.process(node).map(|process| &process.membership)
     }
 
-    /// Records an event of a node in the transcript.
     pub(crate) fn record_node_event(
         &mut self,
         node: NodeId,
@@ -105,7 +103,7 @@ impl SimWorld {
             .record_node_event(self.queue.now(), node, activity, text);
     }
 
-    /// Splits the borrow into the TCP stack and the parts that it needs to send.
+    /// Borrows the TCP stack along with the context it needs for sending.
     pub(crate) const fn tcp(&mut self) -> (&mut TcpStack, NetContext<'_>) {
         let net = NetContext {
             fabric: &mut self.fabric,
@@ -116,7 +114,7 @@ impl SimWorld {
         (&mut self.tcp, net)
     }
 
-    /// Splits the borrow into the checker and the parts that it reads.
+    /// Borrows the checker along with its context.
     pub(crate) const fn checker_context(
         &mut self,
     ) -> (&mut InvariantChecker, InvariantContext<'_>) {
@@ -131,8 +129,8 @@ impl SimWorld {
 
 // Events.
 impl SimWorld {
-    /// Handles the next event. Returns false if there is none before `end`, or if a violation has
-    /// stopped the run.
+    /// Handles the next event. Returns `false` if none is due by `end` or a violation has stopped
+    /// the run.
     pub(crate) fn step(&mut self, end: Timestamp) -> bool {
         if self.checker.violation().is_some() {
             return false;
@@ -163,7 +161,7 @@ impl SimWorld {
         }
     }
 
-    /// Gives a node an input, or keeps it until the node has time for it.
+    /// Delivers an input to a node, queueing it if the node can't handle it immediately.
     pub(crate) fn enqueue_input(&mut self, node: NodeId, input: NodeInput) {
         let service_time = self.hosts[node].service_time.for_input(&input);
         let Some(process) = self.hosts.process_mut(node) else {
@@ -176,7 +174,7 @@ impl SimWorld {
         self.serve(node);
     }
 
-    /// Handles the end of a message, unless a pause or a block has cancelled it.
+    /// Finishes processing the current message, unless a pause interrupted it.
     fn handle_service_done(&mut self, node: NodeId) {
         let now = self.now();
         let process = self.hosts.process(node);
@@ -186,7 +184,7 @@ impl SimWorld {
         }
     }
 
-    /// Makes a node begin with the next message, if it can. Messages that take no time are done
+    /// Starts on a node's queued messages if it is free. Messages with no service time are handled
     /// immediately.
     pub(crate) fn serve(&mut self, node: NodeId) {
         let now = self.now();
@@ -210,7 +208,7 @@ impl SimWorld {
         }
     }
 
-    /// Handles a timer. It does nothing if an earlier timer has replaced this one.
+    /// Handles a timer event, ignoring it if an earlier timer has superseded it.
     fn handle_timer(&mut self, node: NodeId) {
         let now = self.now();
         let process = self.hosts.process_mut(node);
@@ -220,10 +218,10 @@ impl SimWorld {
     }
 }
 
-// The step of a node.
+// Node steps.
 impl SimWorld {
-    /// Gives an input to the state machine of a node, and executes the state machine's requests.
-    /// Every input from the network passes through this function.
+    /// Feeds an input to a node's state machine and carries out the resulting outputs. All network
+    /// input goes through here.
     pub(crate) fn handle_input(&mut self, node: NodeId, input: NodeInput) {
         #[cfg(test)]
         let Some(input) = self.apply_input_hooks(node, input) else {
@@ -281,14 +279,13 @@ impl SimWorld {
         let now = self.time_at(node);
         if let Some(process) = self.hosts.process_mut(node) {
             let view = process.membership.swim().view().hash();
-            // The state machine counts what it refuses.
+            // The state machine keeps its own count of refused datagrams.
             let result = process.membership.handle_datagram(now, payload);
             let (checker, mut context) = self.checker_context();
             checker.check_received(&mut context, node, payload.len(), view, result);
         }
     }
 
-    /// Gives the event of a connection to the state machine.
     fn handle_tcp_input(&mut self, node: NodeId, input: NodeInput) {
         if let NodeInput::Segment(to, segment) = &input {
             let Some((from, _)) = self.tcp.nodes_if_open(*to) else {
@@ -312,7 +309,7 @@ impl SimWorld {
         }
     }
 
-    /// Executes the requests of a node until it has no more. This ends the node's step.
+    /// Carries out a node's outputs until none remain, completing its step.
     pub(crate) fn run_to_quiescence(&mut self, node: NodeId) {
         if let Some(process) = self.hosts.process(node) {
             self.checker
@@ -344,7 +341,7 @@ impl SimWorld {
         }
     }
 
-    /// Returns the next request of a running node's state machine.
+    /// Polls a node's state machine for its next output. Returns `None` if the node isn't running.
     fn next_output(&mut self, node: NodeId) -> Option<MembershipOutput> {
         let process = self.hosts.process_mut(node)?;
         let output = process.membership.poll_output();
@@ -353,8 +350,8 @@ impl SimWorld {
         Some(output)
     }
 
-    /// Executes an output of a node's state machine. Every output passes through this function,
-    /// except [`MembershipOutput::Wait`].
+    /// Carries out a single output. Every output except [`MembershipOutput::Wait`] goes through
+    /// here.
     pub(crate) fn handle_output(&mut self, node: NodeId, output: MembershipOutput) {
         let now = self.time_at(node);
         if self.hosts.process(node).is_none() {
@@ -417,7 +414,6 @@ impl SimWorld {
         }
     }
 
-    /// Sends a datagram of a node.
     pub(crate) fn transmit(&mut self, from: NodeId, to: SocketAddr, payload: Vec<u8>) {
         let (checker, mut context) = self.checker_context();
         checker.check_datagram(&mut context, from, to, &payload);
@@ -430,7 +426,7 @@ impl SimWorld {
         self.udp.send(&mut net, from, to, payload);
     }
 
-    /// Wakes a node, so that it does the work that is due.
+    /// Wakes a node to run any timers that are due.
     pub(crate) fn wake(&mut self, node: NodeId) {
         let now = self.time_at(node);
         let (checker, mut context) = self.checker_context();
@@ -447,7 +443,7 @@ impl SimWorld {
         self.run_to_quiescence(node);
     }
 
-    /// Sets a timer, so that a node is woken in time.
+    /// Schedules a timer event for the node's next wakeup, if needed.
     pub(crate) fn set_timer(&mut self, node: NodeId) {
         if let Some(at) = self.hosts[node].set_timer(self.queue.now()) {
             self.queue.push(at, ScheduledEvent::Timer(node));
@@ -455,9 +451,9 @@ impl SimWorld {
     }
 }
 
-// The tasks of a node's driver, except sockets.
+// Driver work other than socket I/O.
 impl SimWorld {
-    /// Resolves a contact point. Only addresses resolve. A host name resolves to no address.
+    /// Resolves a contact point. There is no DNS, so host names resolve to nothing.
     fn resolve(&mut self, node: NodeId, point: ContactPoint) {
         let ip = point.host.parse();
         let addrs = ip
@@ -498,8 +494,7 @@ impl SimWorld {
         self.respond_after_crypto_delay(node, DriverResponse::ChainVerified(id, fault));
     }
 
-    /// Makes a process drop the previous trust anchors that no member needs. This is repeated later
-    /// if some are left.
+    /// Drops old trust anchors that no member needs, and schedules another review if any remain.
     fn review_trust(&mut self, node: NodeId) {
         let now = self.time_at(node);
         let date = self.hosts[node].wall_clock(self.now());
@@ -509,13 +504,13 @@ impl SimWorld {
         }
     }
 
-    /// Schedules a response after the time that a signature or a verification takes.
+    /// Schedules a response after a simulated signing or verification delay.
     fn respond_after_crypto_delay(&mut self, node: NodeId, response: DriverResponse) {
         let delay = self.options.signing.sample(&mut self.signing);
         self.respond_after(node, delay, response);
     }
 
-    /// Schedules a response to the current process of a node after this delay.
+    /// Schedules a response for the node's current process.
     pub(crate) fn respond_after(
         &mut self,
         node: NodeId,
@@ -530,7 +525,6 @@ impl SimWorld {
 
 // Processes and hosts.
 impl SimWorld {
-    /// Starts a process on a host.
     pub(crate) fn start(&mut self, node: NodeId) {
         let process_number = self.hosts.start(node, self.now(), self.seed);
         self.checker.reset_node(node);
@@ -545,7 +539,7 @@ impl SimWorld {
         self.run_to_quiescence(node);
     }
 
-    /// Ends a process. The kernel closes its connections.
+    /// Terminates a process and closes its connections, as the kernel would.
     pub(crate) fn end_process(&mut self, node: NodeId) -> Option<SimProcess> {
         let process = self.hosts[node].end_process();
         self.hosts[node].listens_until = self.now() + self.options.closing_time;
@@ -556,7 +550,7 @@ impl SimWorld {
         process
     }
 
-    /// Makes a host vanish with its process. No other node learns that.
+    /// Makes a host and its process disappear without notifying any other node.
     pub(crate) fn vanish(&mut self, node: NodeId) {
         self.hosts[node].end_process();
         self.hosts[node].is_reachable = false;
@@ -564,13 +558,13 @@ impl SimWorld {
         self.tcp.abandon_all(node);
     }
 
-    /// Continues the connections whose path is open again.
+    /// Resumes connections whose path has been restored.
     pub(crate) fn resume_connections(&mut self, resume: RetransmitMode) {
         let (tcp, mut net) = self.tcp();
         tcp.resume(&mut net, resume);
     }
 
-    /// Stops the run because of this finding. Returns the violation that has stopped it.
+    /// Stops the run with `failure` and returns the violation that stopped it.
     pub(crate) fn stop(&mut self, node: NodeId, failure: InvariantFailure) -> InvariantViolation {
         let (checker, mut context) = self.checker_context();
         checker.record_result(&mut context, node, Err(failure));
@@ -580,7 +574,8 @@ impl SimWorld {
             .expect("a violation was just recorded")
     }
 
-    /// Moves the time to `end`, because nothing happens until then, unless the run has stopped.
+    /// Skips ahead to `end` and audits one view, unless the run has stopped. No events may be due
+    /// before then.
     pub(crate) fn advance_to(&mut self, end: Timestamp) {
         if self.checker.violation().is_none() {
             self.queue.skip_to(end);

@@ -1,9 +1,8 @@
-//! [`CertificateAuthority`]: issues real certificates for virtual nodes.
+//! Issues real certificates for simulated nodes.
 //!
-//! The keys are Ed25519 keys, which are derived from the seed. Certificates and signatures are
-//! reproducible, because Ed25519 is deterministic. A scenario chooses the dates. [`TlsContext`]
-//! reads the certificates as PEM, as it reads files, and verifies them by the virtual wall clock of
-//! its node.
+//! Keys are derived from the seed and use Ed25519, whose deterministic signatures make the
+//! certificates reproducible. Validity dates are up to the scenario. [`TlsContext`] parses the PEM
+//! just as it would a file, and verifies certificates against the node's virtual wall clock.
 
 use std::time::Duration;
 
@@ -16,17 +15,17 @@ use super::rng::derive_seed;
 use phalanx_time::Timestamp;
 use phalanx_trust::{CertLoadError, TlsContext, TlsPem};
 
-/// The first and the last second at which a certificate is valid.
+/// A certificate's validity period, inclusive at both ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CertValidity {
-    /// The first second.
+    /// The first second at which the certificate is valid.
     pub not_before: Timestamp,
-    /// The last second.
+    /// The last second at which the certificate is valid.
     pub not_after: Timestamp,
 }
 
 impl CertValidity {
-    /// Returns the validity that begins at `not_before` and lasts for `lifetime`.
+    /// Creates a validity period that starts at `not_before` and lasts for `lifetime`.
     #[must_use]
     pub fn lasting(not_before: Timestamp, lifetime: Duration) -> Self {
         Self {
@@ -36,7 +35,7 @@ impl CertValidity {
     }
 }
 
-/// A self-signed CA. Two CAs with the same seed and name have the same key.
+/// A self-signed CA whose key is determined by its seed and name.
 pub struct CertificateAuthority {
     seed: u64,
     name: String,
@@ -44,21 +43,21 @@ pub struct CertificateAuthority {
     issued: u64,
 }
 
-/// The files that a node reads: its certificate and its key.
+/// A node's certificate chain and private key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NodeCertificate {
-    /// The node's own certificate, then the CA's, as PEM.
+    /// The node's certificate followed by the CA's, in PEM format.
     pub chain: String,
-    /// The private key, as PEM.
+    /// The private key, in PEM format.
     pub key: String,
 }
 
 impl CertificateAuthority {
-    /// Creates the CA with this name.
+    /// Creates a CA with the given name.
     ///
     /// # Panics
     ///
-    /// If a date is after the year 9999.
+    /// Panics if `validity` extends beyond the year 9999.
     #[must_use]
     pub fn new(seed: u64, name: &str, validity: CertValidity) -> Self {
         let mut params = params(name, validity, 1);
@@ -74,12 +73,14 @@ impl CertificateAuthority {
         }
     }
 
-    /// Issues a certificate for a node, which can dial and listen with it. Each certificate has its
-    /// own key. `subject_alt_names` are host names or addresses.
+    /// Issues a node certificate that is valid for both client and server authentication.
+    ///
+    /// Each certificate gets a fresh key. `subject_alt_names` may contain host names and IP
+    /// addresses.
     ///
     /// # Panics
     ///
-    /// If one of the names is not ASCII, or a date is after the year 9999.
+    /// Panics if a name isn't ASCII or if `validity` extends beyond the year 9999.
     pub fn issue(
         &mut self,
         name: &str,
@@ -109,7 +110,7 @@ impl CertificateAuthority {
         }
     }
 
-    /// Returns the CA's certificate as PEM, for truststores.
+    /// Returns the CA certificate in PEM format, for use in a truststore.
     #[must_use]
     pub fn pem(&self) -> String {
         self.issuer.pem()
@@ -117,12 +118,13 @@ impl CertificateAuthority {
 }
 
 impl NodeCertificate {
-    /// Loads the files as a node does at this time. `trusted` has further certificates (PEM) that
-    /// the node trusts.
+    /// Loads the chain and key the way a node starting at `now` would.
+    ///
+    /// `trusted` contains any additional certificates to trust, in PEM format.
     ///
     /// # Errors
     ///
-    /// [`CertLoadError`], if a node could not start with these files, for instance because the
+    /// Returns [`CertLoadError`] if a node couldn't start with these files, for example because the
     /// certificate has expired.
     pub fn load(&self, trusted: Option<&str>, now: Timestamp) -> Result<TlsContext, CertLoadError> {
         let pem = TlsPem {
@@ -145,7 +147,8 @@ fn params(name: &str, validity: CertValidity, serial: u64) -> CertificateParams 
     params
 }
 
-/// Returns the key of this name. An Ed25519 key is 32 bytes behind a fixed header (RFC 8410 §7).
+/// Derives the key for `name`. In PKCS #8, an Ed25519 key is a fixed header followed by 32 bytes
+/// (RFC 8410 §7).
 fn key(seed: u64, name: &str) -> KeyPair {
     const HEADER: &[u8] = b"\x30\x2e\x02\x01\x00\x30\x05\x06\x03\x2b\x65\x70\x04\x22\x04\x20";
     let pkcs8 = [HEADER, &derive_seed(seed, name)].concat();

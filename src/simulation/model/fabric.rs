@@ -1,8 +1,8 @@
-//! [`NetworkFabric`]: the network between the hosts. It decides whether and when each packet arrives.
+//! Decides whether and when each packet arrives.
 //!
-//! The fabric owns the links, the active rules with the datagrams that they hold, the random
-//! generators for packets, and the traffic counters. It knows neither connections nor processes.
-//! The UDP and TCP models call it for each packet.
+//! [`NetworkFabric`] owns the links, the active fault rules and any datagrams they are holding, the
+//! packet RNGs and the traffic counters. The UDP and TCP models consult it for every packet, but it
+//! knows nothing about connections or processes.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -18,63 +18,60 @@ use super::traffic::{NodeTraffic, PacketKind};
 use crate::transcript::{FaultPhase, PacketOutcome, SentPacket, Transcript, TranscriptEntry};
 use phalanx_time::Timestamp;
 
-/// The headers of IPv4 and TCP, in bytes.
+/// The combined size of the IPv4 and TCP headers, in bytes.
 const TCP_HEADERS_LEN: usize = 20 + 20;
-/// The headers of IPv4 and UDP, in bytes.
+/// The combined size of the IPv4 and UDP headers, in bytes.
 const UDP_HEADERS_LEN: usize = 20 + 8;
-/// The MTU of Ethernet, for links without an MTU of their own.
+/// The Ethernet MTU, used for links that don't set their own.
 const MTU: usize = 1_500;
-/// The timeout before a lost segment is retransmitted. It doubles each time (RFC 6298 §5.5).
+/// The initial retransmission timeout, which doubles with each retry (RFC 6298 §5.5).
 pub(crate) const RETRANSMIT_TIMEOUT: Duration = Duration::from_millis(200);
-/// The same timeout for the first segments of a handshake (RFC 6298 §2.1).
+/// The initial retransmission timeout for SYN and SYN-ACK segments (RFC 6298 §2.1).
 pub(crate) const SYN_RETRANSMIT_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The network between the hosts. `Arrival` is the event of a datagram that a rule can hold.
+/// The network connecting the hosts. `Arrival` is the caller's delivery event, which is stored
+/// while a rule holds a datagram back.
 #[derive(Debug)]
 pub(crate) struct NetworkFabric<Arrival> {
     seed: u64,
     default_link: LinkConfig,
     links: BTreeMap<(NodeId, NodeId), LinkConfig>,
-    /// The state of the links with burst loss or limited bandwidth.
+    /// Per-link state, kept only for links with burst loss or limited bandwidth.
     flows: HashMap<(NodeId, NodeId), LinkFlowState>,
     rules: BTreeMap<RuleId, ActiveFaultRule<Arrival>>,
     next_rule_id: usize,
     senders: Vec<SendingHost>,
 }
 
-/// One host, from the fabric's point of view.
 #[derive(Debug)]
 struct SendingHost {
-    /// The generators for segments of connections.
     tcp: PacketRngs,
-    /// The generators for datagrams.
     udp: PacketRngs,
     traffic: NodeTraffic,
 }
 
-/// A packet, as rules and links see it.
+/// The packet properties that rules and links act on.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Packet {
     pub(crate) from: NodeId,
     pub(crate) to: NodeId,
     pub(crate) protocol: IpProtocol,
-    /// Its length on the wire, in bytes.
+    /// Size on the wire, in bytes.
     pub(crate) len: usize,
 }
 
 /// Whether and when a packet arrives.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct PacketDelivery {
-    /// The rule that holds it back.
+    /// The rule holding the packet back, if any.
     pub(crate) held_by: Option<RuleId>,
-    /// The times at which the packet and its duplicate arrive. `None` stands for a packet that is
-    /// lost, or for a duplicate that does not exist.
+    /// Arrival times for the packet and its duplicate. `None` if the packet was lost or wasn't
+    /// duplicated.
     pub(crate) arrivals: [Option<Timestamp>; 2],
 }
 
-// Called by the network, to set the fabric up and to change it.
+// Setup and reconfiguration.
 impl<Arrival> NetworkFabric<Arrival> {
-    /// Creates a fabric in which all links are alike.
     pub(crate) fn new(seed: u64, default_link: LinkConfig) -> Self {
         Self {
             seed,
@@ -87,7 +84,7 @@ impl<Arrival> NetworkFabric<Arrival> {
         }
     }
 
-    /// Connects the next host. Its random generators have the name of its member.
+    /// Adds a host, seeding its RNGs from the member name.
     pub(crate) fn add_host(&mut self, name: &str) {
         self.senders.push(SendingHost {
             tcp: PacketRngs::new(self.seed, &format!("tcp of {name}")),
@@ -100,7 +97,7 @@ impl<Arrival> NetworkFabric<Arrival> {
         self.links.insert((from, to), link);
     }
 
-    /// Activates a rule, behind the rules that are already active.
+    /// Adds a rule, which applies after all existing rules.
     pub(crate) fn add_rule(
         &mut self,
         now: Timestamp,
@@ -127,16 +124,18 @@ impl<Arrival> NetworkFabric<Arrival> {
         id
     }
 
-    /// Records when an active rule will be removed. All retransmissions of a segment are drawn when
-    /// it is first sent, and the rule must not lose those that follow its end.
+    /// Records when a rule is going to be removed.
+    ///
+    /// A segment's retransmissions are all simulated when it is first sent, so the rule needs to
+    /// know its end time to avoid dropping those that happen later.
     pub(crate) fn set_rule_end(&mut self, rule: RuleId, at: Timestamp) {
         if let Some(rule) = self.rules.get_mut(&rule) {
             rule.ends_at = at;
         }
     }
 
-    /// Ends a rule. Returns its effect, and the datagrams that it held back with the rest of their
-    /// way.
+    /// Removes a rule, returning its effect and any datagrams it was holding, each with its
+    /// remaining delay.
     pub(crate) fn remove_rule(
         &mut self,
         now: Timestamp,
@@ -152,21 +151,20 @@ impl<Arrival> NetworkFabric<Arrival> {
         Some((removed.rule.effect, removed.held))
     }
 
-    /// Returns the active rules, in the order in which they were added.
+    /// Returns the active rules, oldest first.
     pub(crate) fn rules(&self) -> impl Iterator<Item = (RuleId, &FaultRule)> {
         self.rules.iter().map(|(id, active)| (*id, &active.rule))
     }
 }
 
-// Called for each packet.
+// Per-packet operations.
 impl<Arrival> NetworkFabric<Arrival> {
-    /// Sends a packet.
     pub(crate) fn send(&mut self, now: Timestamp, packet: &Packet) -> PacketDelivery {
         self.transmit(now, Duration::ZERO, packet)
     }
 
-    /// Draws the fate of a packet, or of its retransmission after the time `late`. The times of
-    /// arrival do not include `late`.
+    /// Decides the fate of a packet, or of a retransmission sent `late` after the original. The
+    /// returned arrival times don't include `late`.
     fn transmit(&mut self, now: Timestamp, late: Duration, packet: &Packet) -> PacketDelivery {
         let mut state = PacketState::new(packet, now);
         let mut held_by = None;
@@ -194,8 +192,9 @@ impl<Arrival> NetworkFabric<Arrival> {
         }
     }
 
-    /// Sends a datagram, and records that in the transcript. Returns the rule that holds it back,
-    /// and the copies that arrive with their times.
+    /// Sends a datagram and records it in the transcript.
+    ///
+    /// Returns the rule holding it back, if any, and each surviving copy with its arrival time.
     pub(crate) fn send_datagram(
         &mut self,
         now: Timestamp,
@@ -236,9 +235,10 @@ impl<Arrival> NetworkFabric<Arrival> {
         (outcome.held_by, outcome.copies(payload))
     }
 
-    /// Sends a segment with this number of bytes, and repeats its packets until all have arrived.
-    /// Returns when the last byte arrives, or `None` if that takes longer than `timeout`. The
-    /// timeout before a packet is retransmitted doubles each time (RFC 6298 §5.5).
+    /// Sends a segment of `len` bytes, retransmitting lost packets with exponential backoff (RFC
+    /// 6298 §5.5).
+    ///
+    /// Returns when the last byte arrives, or `None` if the sender gives up after `timeout`.
     pub(crate) fn send_segment(
         &mut self,
         now: Timestamp,
@@ -281,7 +281,7 @@ impl<Arrival> NetworkFabric<Arrival> {
         }
     }
 
-    /// Keeps a datagram until an active rule is removed.
+    /// Holds a datagram back until `rule` is removed.
     pub(crate) fn hold(&mut self, rule: RuleId, delay: Duration, arrival: Arrival) {
         if let Some(rule) = self.rules.get_mut(&rule) {
             rule.held.push((delay, arrival));
@@ -295,21 +295,21 @@ impl<Arrival> NetworkFabric<Arrival> {
             .unwrap_or(self.default_link)
     }
 
-    /// Returns whether the rules stop all segments of a connection in this direction.
+    /// Returns whether the rules block all TCP traffic in this direction.
     pub(crate) fn is_stalled(&self, from: NodeId, to: NodeId) -> bool {
         self.rules
             .values()
             .any(|active| active.rule.blocks(from, to, IpProtocol::Tcp))
     }
 
-    /// Returns whether a firewall refuses connections from one host to another.
+    /// Returns whether a firewall rejects connections from one host to another.
     pub(crate) fn rejects(&self, from: NodeId, to: NodeId) -> bool {
         self.rules.values().map(|active| &active.rule).any(|rule| {
             rule.effect == FaultEffect::Reject && rule.matches(from, to, IpProtocol::Tcp)
         })
     }
 
-    /// Draws the pause after which a node repeats a packet that was lost.
+    /// Picks a random delay before `sender` retransmits a lost packet.
     pub(crate) fn draw_backoff(&mut self, sender: NodeId, longest: Duration) -> Duration {
         let rngs = &mut self.senders[sender.index()].tcp;
         Latency::between(Duration::ZERO, longest).sample(&mut rngs.second_latency)
@@ -325,7 +325,7 @@ impl<Arrival> NetworkFabric<Arrival> {
 }
 
 impl PacketDelivery {
-    /// Returns the copies of a datagram that arrive, and when.
+    /// Returns each surviving copy of a datagram with its arrival time.
     fn copies(&self, payload: Vec<u8>) -> impl Iterator<Item = (Timestamp, Vec<u8>)> + use<> {
         let [first, second] = self.arrivals;
         let copy = second.map(|at| (at, payload.clone()));
@@ -333,19 +333,18 @@ impl PacketDelivery {
     }
 }
 
-/// An active rule, with its random generator and its state.
 #[derive(Debug)]
 struct ActiveFaultRule<Arrival> {
     rule: FaultRule,
     rng: SimRng,
     flows: HashMap<(NodeId, NodeId), LinkFlowState>,
     held: Vec<(Duration, Arrival)>,
-    /// The time of its planned removal, or [`Timestamp::MAX`] if that is not known.
+    /// When the rule is due to be removed, or [`Timestamp::MAX`] if unknown.
     ends_at: Timestamp,
 }
 
 impl<Arrival> ActiveFaultRule<Arrival> {
-    /// Applies the rule to a packet. Returns whether the packet is held until the rule is removed.
+    /// Applies the rule to a packet, returning `true` if the packet should be held back.
     fn apply_rule(&mut self, packet: &Packet, state: &mut PacketState) -> bool {
         if !self.rule.matches(packet.from, packet.to, packet.protocol) {
             return false;
@@ -362,14 +361,14 @@ impl<Arrival> ActiveFaultRule<Arrival> {
     }
 }
 
-/// The effects that rules and link have applied to one packet so far.
+/// Accumulates the effects of the rules and the link on a single packet.
 #[derive(Debug)]
 struct PacketState {
     is_lost: bool,
     is_duplicated: bool,
     is_reordered: bool,
     latency: Option<Latency>,
-    /// The time at which its last bit has left the queues that it joined.
+    /// When the packet's last bit clears the queues it has passed through.
     departs_at: Timestamp,
     len: usize,
     protocol: IpProtocol,
@@ -388,7 +387,7 @@ impl PacketState {
         }
     }
 
-    /// Applies one effect to the packet. `flow` is the state left by earlier packets.
+    /// Applies one effect to the packet. `flow` carries state over from earlier packets.
     fn apply_effect(&mut self, effect: FaultEffect, flow: &mut LinkFlowState, rng: &mut SimRng) {
         match effect {
             FaultEffect::Cut | FaultEffect::Reject => self.is_lost = true,
@@ -396,7 +395,7 @@ impl PacketState {
                 self.latency.get_or_insert(latency);
             }
             FaultEffect::Duplicate(rate) => self.is_duplicated |= rng.random_bool(rate),
-            // The fabric holds the packet back.
+            // Holding is handled by the fabric.
             FaultEffect::Hold => {}
             FaultEffect::Lose(loss) => self.is_lost |= loss.should_drop(flow, rng),
             FaultEffect::Mtu(mtu) => {
@@ -407,7 +406,7 @@ impl PacketState {
         }
     }
 
-    /// Enqueues the packet at a bottleneck. A packet that is already lost uses no capacity.
+    /// Queues the packet at a bottleneck. Packets that are already lost don't use any capacity.
     fn enqueue(&mut self, bandwidth: Bandwidth, flow: &mut LinkFlowState) {
         if self.is_lost {
             return;
@@ -436,8 +435,8 @@ impl PacketState {
         }
     }
 
-    /// Draws the latencies. The first one is also drawn for lost packets, because a loss must not
-    /// change the latencies of later packets.
+    /// Samples the latencies. The first is sampled even for lost packets so that a loss doesn't
+    /// change the latency of later packets.
     fn finish(self, rngs: &mut PacketRngs) -> PacketDelivery {
         let latency = self.latency.unwrap_or(LinkConfig::LAN.latency);
         let first = latency.sample(&mut rngs.latency);

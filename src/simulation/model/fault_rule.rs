@@ -1,8 +1,8 @@
-//! [`FaultRule`]: a network fault as a value. It affects the packets on a set of links.
+//! Rules that describe network faults.
 //!
-//! All active rules apply, in the order in which they were added, and the link's own effects come
-//! last. A packet is lost if any of them drops it, and queueing delays add up. The first one that
-//! sets a latency decides the latency.
+//! A [`FaultRule`] applies an effect to the packets on a set of links. Each packet passes through
+//! all active rules in the order they were added, followed by the link's own effects. It is lost if
+//! any of them drops it, queueing delays accumulate, and the first latency to be set wins.
 
 use std::fmt;
 
@@ -11,8 +11,9 @@ use super::link::{Bandwidth, LossModel};
 use super::nodes::{LinkSet, NodeGroups, NodeId, NodeNameFn};
 use super::rng::Probability;
 
-/// Identifies an active rule, so that it can be removed. Rules are numbered from 0 in the order in
-/// which they are added.
+/// A handle for removing an active rule.
+///
+/// Rules are numbered from 0 in the order they are added.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct RuleId(pub(crate) usize);
 
@@ -27,15 +28,15 @@ pub enum IpProtocol {
     Udp,
 }
 
-/// One fault: the packets that it affects, and its effect on them.
+/// A network fault, defined by which packets it matches and what it does to them.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FaultRule {
-    /// The paths on which packets are affected.
+    /// The links that the rule applies to.
     #[doc(hidden)]
     pub links: LinkSet,
-    /// The protocol whose packets are affected, or `None` for all packets.
+    /// The protocol to match, or `None` to match both.
     pub protocol: Option<IpProtocol>,
-    /// The effect on these packets.
+    /// What happens to matching packets.
     pub effect: FaultEffect,
 }
 
@@ -43,31 +44,33 @@ pub struct FaultRule {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum FaultEffect {
-    /// No packet arrives. Connections wait, and die if this lasts.
+    /// Drops all packets. Connections stall and eventually time out.
     Cut,
-    /// Packets take this latency instead of the link's.
+    /// Overrides the link's latency.
     Delay(Latency),
-    /// This share of datagrams arrives twice.
+    /// Delivers datagrams twice with the given probability.
     Duplicate(Probability),
-    /// Datagrams are held until the rule is removed. Connections stall, and time out if this lasts.
+    /// Holds datagrams back until the rule is removed. Connections stall and eventually time out.
     Hold,
-    /// This share of packets is lost, in addition to the losses of the link.
+    /// Drops packets at random, on top of any loss on the link itself.
     Lose(LossModel),
-    /// Datagrams in IP packets longer than this number of bytes are lost.
+    /// Drops datagrams larger than this many bytes, including IP and UDP headers.
     Mtu(usize),
-    /// A firewall rejects the packets. New connections are refused immediately, and nothing else
-    /// arrives, as with a cut.
+    /// Rejects packets like a firewall. This behaves like a cut, except that new connections are
+    /// refused immediately.
     Reject,
-    /// This share of packets takes a second latency.
+    /// Reorders packets by delaying them a second time with the given probability.
     Reorder(Probability),
-    /// Any two nodes have only this bandwidth, in each direction. Simulated TCP has no window, so
-    /// one large write fills the queue. Datagrams are then lost, and healthy members can be
-    /// declared dead, which would not happen on a real network.
+    /// Limits the bandwidth between each pair of nodes, separately in each direction.
+    ///
+    /// Simulated TCP has no window, so a single large write can fill the queue. The resulting
+    /// datagram loss can get healthy members declared dead, which wouldn't happen on a real
+    /// network.
     Throttle(Bandwidth),
 }
 
 impl FaultRule {
-    /// Returns a cut between all nodes that share no group.
+    /// Creates a rule that only lets nodes communicate if they share a group.
     #[doc(hidden)]
     #[must_use]
     pub fn partition(groups: &[&[NodeId]]) -> Self {
@@ -78,7 +81,8 @@ impl FaultRule {
         }
     }
 
-    /// Returns a rule for every path, and for the packets of one protocol or of both.
+    /// Creates a rule that applies to all links. If `protocol` is `None`, it matches both TCP and
+    /// UDP.
     #[must_use]
     pub const fn everywhere(protocol: Option<IpProtocol>, effect: FaultEffect) -> Self {
         Self {
@@ -88,19 +92,20 @@ impl FaultRule {
         }
     }
 
-    /// Returns the nodes that the rule names, or none if it affects most of the network.
+    /// Returns the nodes the rule refers to, or an empty list for partitions and network-wide
+    /// rules.
     pub(crate) fn nodes(&self) -> Vec<NodeId> {
         self.links.nodes().iter().collect()
     }
 
-    /// Returns whether no packet passes from one node to another while the rule is active.
+    /// Returns whether the rule blocks all traffic from one node to another.
     #[doc(hidden)]
     #[must_use]
     pub fn blocks_all(&self, from: NodeId, to: NodeId) -> bool {
         self.blocks(from, to, IpProtocol::Tcp) && self.blocks(from, to, IpProtocol::Udp)
     }
 
-    /// Returns whether no packet of this protocol passes while the rule is active.
+    /// Returns whether the rule blocks all `protocol` traffic from one node to another.
     pub(crate) fn blocks(&self, from: NodeId, to: NodeId, protocol: IpProtocol) -> bool {
         let is_total_loss = match self.effect {
             FaultEffect::Cut | FaultEffect::Hold | FaultEffect::Reject => true,
@@ -110,8 +115,8 @@ impl FaultRule {
         is_total_loss && self.matches(from, to, protocol)
     }
 
-    /// Returns whether the rule can change any packet between these nodes. A rule for all paths
-    /// also affects nodes that are added later.
+    /// Returns whether the rule could affect any traffic between `nodes`. Network-wide rules also
+    /// cover nodes that are added later.
     pub(crate) fn has_effect(&self, nodes: &[NodeId]) -> bool {
         let changes_packets = match self.effect {
             FaultEffect::Duplicate(_) | FaultEffect::Mtu(_)
@@ -132,7 +137,6 @@ impl FaultRule {
         changes_packets && (self.links == LinkSet::All || nodes.iter().any(has_path))
     }
 
-    /// Returns whether the rule affects packets of this kind on this path.
     pub(crate) fn matches(&self, from: NodeId, to: NodeId, protocol: IpProtocol) -> bool {
         let matches_protocol = self.protocol.is_none_or(|kind| kind == protocol);
         matches_protocol && self.links.contains(from, to)
@@ -140,7 +144,7 @@ impl FaultRule {
 }
 
 impl FaultRule {
-    /// Describes the rule for transcripts.
+    /// Describes the rule for the transcript.
     pub(crate) fn describe(&self, name: NodeNameFn<'_>) -> String {
         let packets = match self.protocol {
             Some(IpProtocol::Tcp) => "TCP",

@@ -1,17 +1,20 @@
-//! [`Latency`]: the time that a packet takes, as a distribution. It is computed with `libm` instead
-//! of the platform's mathematics library, so that every machine draws the same values.
+//! Packet latency distributions.
+//!
+//! Sampling uses `libm` rather than the platform's maths library so that results are identical on
+//! every machine.
 
 use std::fmt;
 use std::time::Duration;
 
 use super::rng::SimRng;
 
-/// The time that a packet takes, in whole microseconds. No draw is longer than
-/// [`Latency::MAX`].
+/// A distribution of packet latencies.
+///
+/// Samples have microsecond resolution and never exceed [`Latency::MAX`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Latency(LatencyDistribution);
 
-/// A distribution. Its durations are in microseconds.
+/// All values are in microseconds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum LatencyDistribution {
     LogNormal { median: u64, p99: u64 },
@@ -19,16 +22,19 @@ enum LatencyDistribution {
 }
 
 impl Latency {
-    /// The longest latency of any packet: the maximum segment lifetime of RFC 9293 §3.4.2.
+    /// The upper limit on any packet's latency, equal to the maximum segment lifetime in RFC 9293
+    /// §3.4.2.
     pub const MAX: Duration = Duration::from_secs(120);
 
-    /// Returns a latency that is always the same.
+    /// Creates a fixed latency.
     #[must_use]
     pub const fn constant(latency: Duration) -> Self {
         Self::between(latency, latency)
     }
 
-    /// Returns the uniform distribution from `min` to `max`. A `max` below `min` counts as `min`.
+    /// Creates a uniform distribution between `min` and `max`.
+    ///
+    /// If `max` is less than `min`, it is raised to `min`.
     #[must_use]
     pub const fn between(min: Duration, max: Duration) -> Self {
         let min = micros(min);
@@ -39,8 +45,10 @@ impl Latency {
         })
     }
 
-    /// Returns the log-normal distribution, which fits most real networks. Half of all draws are at
-    /// most `median`, and 99 of 100 are at most `p99`. A `p99` below `median` counts as `median`.
+    /// Creates a log-normal distribution with the given median and 99th percentile.
+    ///
+    /// This is a good fit for most real networks. If `p99` is less than `median`, it is raised to
+    /// `median`.
     #[must_use]
     pub const fn lognormal(median: Duration, p99: Duration) -> Self {
         let (median, p99) = ordered(median, p99);
@@ -77,7 +85,7 @@ impl fmt::Display for Latency {
 /// The 99th percentile of the standard normal distribution.
 const NORMAL_P99: f64 = 2.326_347_874;
 
-/// Returns whole microseconds, at most [`u64::MAX`].
+/// Converts to whole microseconds, saturating at [`u64::MAX`].
 const fn micros(duration: Duration) -> u64 {
     let micros = duration.as_micros();
     if micros > u64::MAX as u128 {
@@ -87,7 +95,7 @@ const fn micros(duration: Duration) -> u64 {
     }
 }
 
-/// Returns both in microseconds. Neither is 0, and the second is at least as long as the first.
+/// Converts both values to microseconds, clamped so that `0 < median <= p99`.
 const fn ordered(median: Duration, p99: Duration) -> (u64, u64) {
     let median = micros(median);
     let p99 = micros(p99);
@@ -95,7 +103,7 @@ const fn ordered(median: Duration, p99: Duration) -> (u64, u64) {
     (median, if p99 < median { median } else { p99 })
 }
 
-/// Draws from the standard normal distribution, with Marsaglia's polar method.
+/// Samples the standard normal distribution using Marsaglia's polar method.
 fn normal(rng: &mut SimRng) -> f64 {
     loop {
         let (x, y) = (coordinate(rng), coordinate(rng));
@@ -106,7 +114,7 @@ fn normal(rng: &mut SimRng) -> f64 {
     }
 }
 
-/// Draws a number between -1 and 1 that is neither -1, 0 nor 1.
+/// Returns a non-zero random number strictly between -1 and 1.
 fn coordinate(rng: &mut SimRng) -> f64 {
     (f64::from(rng.bits()) + 0.5) / f64::from(1_u32 << 31) - 1.0
 }
@@ -130,7 +138,7 @@ mod tests {
         Duration::from_millis(millis)
     }
 
-    /// Compares quantiles of 100,000 draws with those of the textbook, in microseconds.
+    /// Compares the quantiles of 100,000 samples with their theoretical values, in microseconds.
     #[test]
     fn latency_samples_match_expected_quantiles() {
         let quantiles = [0.01, 0.5, 0.99];
@@ -154,7 +162,7 @@ mod tests {
         }
     }
 
-    /// The first draws of a seed, in microseconds. They must be the same on every machine.
+    /// Pins the first few samples (in microseconds), which must be identical on every machine.
     #[test]
     fn latency_samples_match_golden_values() {
         let first = |latency: Latency| {

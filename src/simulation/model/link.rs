@@ -1,4 +1,4 @@
-//! [`LinkConfig`]: one direction between two nodes, with its latency, losses and bandwidth.
+//! Latency, loss and bandwidth for the links between nodes.
 
 use std::fmt;
 use std::time::Duration;
@@ -7,29 +7,32 @@ use super::latency::Latency;
 use super::rng::{Probability, SimRng};
 use phalanx_time::Timestamp;
 
-/// One direction between two nodes. A [`FaultRule`](crate::FaultRule) can change it for a time.
+/// The properties of a one-way link between two nodes.
+///
+/// A [`FaultRule`](crate::FaultRule) can change them temporarily.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LinkConfig {
-    /// The time that a packet takes.
+    /// How long packets take to arrive.
     pub latency: Latency,
-    /// The packets that are lost. TCP sends them again, so they arrive late. A connection that
-    /// waits too long dies.
+    /// How packets are lost. TCP retransmits them, so connections see a delay instead, and time out
+    /// if it gets too long.
     pub loss: LossModel,
-    /// The share of datagrams that arrive twice, each copy with its own latency. TCP drops the
-    /// second copy.
+    /// The probability that a datagram is delivered twice, with a separate latency for each copy.
+    /// TCP discards duplicates.
     pub duplicate: Probability,
-    /// The share of packets that take a second latency, so that others overtake them. On a
-    /// connection, later segments wait.
+    /// The probability that a packet is delayed a second time, letting later packets overtake it.
+    /// On a connection, later segments wait for it instead.
     pub reorder: Probability,
-    /// The bytes that pass in a second, and the bytes that can wait. `None` means no limit.
+    /// The link's throughput and queue size, or `None` for no limit.
     pub bandwidth: Option<Bandwidth>,
-    /// The longest IP packet that passes, in bytes. Longer datagrams are lost. The model assumes
-    /// that TCP knows this length and makes its segments fit. `None` means any length.
+    /// The maximum IP packet size in bytes, or `None` for no limit.
+    ///
+    /// Larger datagrams are dropped. TCP is assumed to know the MTU and size its segments to fit.
     pub mtu: Option<usize>,
 }
 
 impl LinkConfig {
-    /// A quiet local network: 0.2 to 1 ms, without losses.
+    /// A quiet local network with 0.2 to 1 ms of latency and no loss.
     pub const LAN: Self = Self {
         latency: Latency::between(Duration::from_micros(200), Duration::from_millis(1)),
         loss: LossModel::NONE,
@@ -39,46 +42,46 @@ impl LinkConfig {
         mtu: None,
     };
 
-    /// Returns whether the outcome of a packet depends on earlier packets.
+    /// Returns whether a packet's fate depends on earlier packets.
     pub(crate) const fn is_stateful(&self) -> bool {
         self.bandwidth.is_some() || matches!(self.loss, LossModel::Burst { .. })
     }
 }
 
-/// The packets that are lost.
+/// A model of packet loss.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum LossModel {
-    /// Packets are lost in bursts, as in the model of Gilbert and Elliott. A path is good or bad,
-    /// and can change before each packet.
+    /// Bursty loss, following the Gilbert–Elliott model.
+    ///
+    /// The path is either good or bad, and may switch state before each packet.
     Burst {
         /// The probability that a good path turns bad.
         turns_bad: Probability,
         /// The probability that a bad path turns good.
         turns_good: Probability,
-        /// The share of packets that are lost while the path is bad. None is lost while it is good.
+        /// The loss rate while the path is bad. A good path loses nothing.
         loss_when_bad: Probability,
     },
-    /// Each packet is lost with the same probability, independently of earlier packets.
+    /// Each packet is lost independently with the given probability.
     Uniform(Probability),
 }
 
 impl LossModel {
-    /// No packet is lost.
+    /// No loss.
     pub const NONE: Self = Self::Uniform(Probability::NEVER);
 
-    /// Returns a loss of `percent` in a hundred. Each packet is lost with the same probability.
+    /// Creates a uniform loss model that drops the given percentage of packets.
     #[must_use]
     pub const fn percent(percent: u32) -> Self {
         Self::Uniform(Probability::percent(percent))
     }
 
-    /// Returns whether all packets are lost.
+    /// Returns whether every packet is lost.
     pub(crate) fn is_total(self) -> bool {
         self == Self::Uniform(Probability::ALWAYS)
     }
 
-    /// Draws whether the next packet of a flow is lost.
     pub(crate) fn should_drop(self, flow: &mut LinkFlowState, rng: &mut SimRng) -> bool {
         match self {
             Self::Uniform(rate) => rng.random_bool(rate),
@@ -117,19 +120,18 @@ impl fmt::Display for LossModel {
     }
 }
 
-/// The bandwidth and the queue of one direction between two nodes, for both protocols together.
+/// The throughput and queue size of a one-way link, shared by TCP and UDP.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Bandwidth {
-    /// The number of bits per second, with IP headers; 0 counts as 1.
+    /// Throughput in bits per second, including IP headers. Zero is treated as 1.
     pub bits_per_second: u64,
-    /// The capacity of the queue in bytes. A datagram that does not fit is dropped. A segment waits
-    /// at its sender.
+    /// Queue capacity in bytes. When the queue is full, datagrams are dropped and TCP segments wait
+    /// at the sender.
     pub queue: usize,
 }
 
 impl Bandwidth {
-    /// Adds a packet to the queue. Returns when its last bit has left, or `None` if the queue is
-    /// full.
+    /// Queues a packet and returns when its last bit will be sent, or `None` if the queue is full.
     pub(crate) fn enqueue(
         self,
         flow: &mut LinkFlowState,
@@ -148,7 +150,7 @@ impl Bandwidth {
         Some(flow.busy_until)
     }
 
-    /// Returns the time that `len` bytes take, in whole microseconds, rounded up.
+    /// Returns how long it takes to send `len` bytes, rounded up to the next microsecond.
     fn time_for(self, len: usize) -> Duration {
         let bits = (len as u128).saturating_mul(8);
         let micros = (bits * 1_000_000).div_ceil(u128::from(self.bits_per_second.max(1)));
@@ -166,12 +168,12 @@ impl fmt::Display for Bandwidth {
     }
 }
 
-/// The state that earlier packets have left in one direction between two nodes.
+/// State that a one-way link carries over between packets.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct LinkFlowState {
-    /// True during a burst of loss.
+    /// Whether a loss burst is in progress.
     is_bad: bool,
-    /// The time at which the last packet in its queue will have left.
+    /// When the queue will have drained.
     busy_until: Timestamp,
 }
 
@@ -186,8 +188,8 @@ mod tests {
         assert!((1.2..1.3).contains(&mean_run), "{mean_run}");
     }
 
-    /// In the model of Gilbert and Elliott, the path is bad for a share of p / (p + r) of the time,
-    /// and for 1 / r packets in a row.
+    /// In the Gilbert–Elliott model, the path is bad p / (p + r) of the time, for 1 / r packets in
+    /// a row.
     #[test]
     fn burst_loss_matches_rate_and_burst_length() {
         let (share, mean_run) = losses(LossModel::Burst {
@@ -199,7 +201,7 @@ mod tests {
         assert!((18.0..22.0).contains(&mean_run), "{mean_run}");
     }
 
-    /// Returns the share of packets that are lost, and the average number that are lost in a row.
+    /// Returns the loss rate and the mean burst length.
     fn losses(loss: LossModel) -> (f64, f64) {
         const PACKETS: usize = 200_000;
         let mut flow = LinkFlowState::default();

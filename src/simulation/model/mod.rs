@@ -1,5 +1,7 @@
-//! The network model that both simulators use: nodes, links, latency, fault rules, TCP, seeded
-//! randomness and certificates. It also lists the invariants.
+//! The network model shared by both simulators.
+//!
+//! This covers nodes, links, latency, fault rules, TCP, seeded randomness and certificates, along
+//! with the list of invariants.
 
 pub(crate) mod ca;
 pub(crate) mod fabric;

@@ -1,19 +1,20 @@
-//! [`NodeId`], and the sets of nodes that rules are about: [`NodeSet`], [`NodeGroups`] and
-//! [`LinkSet`].
+//! Node ids, and the sets of nodes and links that fault rules apply to.
 
 use std::collections::BTreeSet;
 
-/// A node of the virtual network. Nodes are numbered from 0 in the order in which they are added.
+/// Identifies a node in a simulated network.
+///
+/// Nodes are numbered from 0 in the order they are added.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct NodeId(pub(crate) u32);
 
 impl NodeId {
-    /// Returns the first `count` nodes.
+    /// Returns the ids of the first `count` nodes.
     pub fn first(count: u32) -> impl Iterator<Item = Self> {
         (0..count).map(Self)
     }
 
-    /// Returns the node's number as an index.
+    /// Returns the node's number, for use as an index.
     #[must_use]
     pub const fn index(self) -> usize {
         self.0 as usize
@@ -25,13 +26,13 @@ impl NodeId {
 pub struct NodeSet(BTreeSet<NodeId>);
 
 impl NodeSet {
-    /// Returns whether a node is in the set.
+    /// Returns `true` if the set contains `node`.
     #[must_use]
     pub fn contains(&self, node: NodeId) -> bool {
         self.0.contains(&node)
     }
 
-    /// Returns the nodes of the set, in order.
+    /// Iterates over the nodes in ascending order.
     pub fn iter(&self) -> impl Iterator<Item = NodeId> {
         self.0.iter().copied()
     }
@@ -55,7 +56,7 @@ impl From<NodeId> for NodeSet {
     }
 }
 
-/// Any number of groups of nodes.
+/// A list of node groups, which may overlap.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NodeGroups(Vec<NodeSet>);
 
@@ -79,34 +80,34 @@ impl FromIterator<NodeSet> for NodeGroups {
     }
 }
 
-/// A set of directed pairs of nodes.
+/// A set of one-way links between nodes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum LinkSet {
-    /// The paths between nodes that share no group. A node in two groups is a bridge, and a node in
-    /// no group is alone.
+    /// Links between nodes that don't share a group. A node in two groups bridges them, while a
+    /// node in no group is isolated.
     Across(NodeGroups),
-    /// Every path.
+    /// All links.
     All,
-    /// The paths in both directions between the nodes of two sets.
+    /// Links in both directions between two sets of nodes.
     Between(NodeSet, NodeSet),
-    /// The paths from all other nodes to these nodes.
+    /// All inbound links to the given nodes.
     Into(NodeSet),
-    /// The paths from each node of one set to each node of another.
+    /// Links from every node in one set to every node in another.
     OneWay {
-        /// The nodes at which the paths begin.
+        /// The sending nodes.
         from: NodeSet,
-        /// The nodes at which the paths end.
+        /// The receiving nodes.
         to: NodeSet,
     },
-    /// The paths from these nodes to all other nodes.
+    /// All outbound links from the given nodes.
     OutOf(NodeSet),
-    /// The paths from the first to the second node of each pair.
+    /// Individual links, given as `(from, to)` pairs.
     Pairs(BTreeSet<(NodeId, NodeId)>),
 }
 
 impl LinkSet {
-    /// Returns the nodes that the path names, or none if it covers most of the network.
+    /// Returns the nodes the set refers to, which is empty for partitions and network-wide sets.
     pub(crate) fn nodes(&self) -> NodeSet {
         match self {
             Self::Across(_) | Self::All => NodeSet::default(),
@@ -120,7 +121,7 @@ impl LinkSet {
         }
     }
 
-    /// Returns whether the path leads from one node to another.
+    /// Returns `true` if the set contains the link from `from` to `to`.
     #[must_use]
     pub fn contains(&self, from: NodeId, to: NodeId) -> bool {
         match self {
@@ -140,14 +141,13 @@ impl LinkSet {
     }
 }
 
-/// A function that returns the name of a node.
+/// Looks up a node's name.
 pub(crate) type NodeNameFn<'n> = &'n dyn Fn(NodeId) -> &'n str;
 
-/// The most names that a list shows.
+/// Descriptions are truncated after this many names.
 const NAMES_MAX: usize = 8;
 
 impl NodeSet {
-    /// Returns the names of the nodes. A long list has only the first names.
     fn describe(&self, name: NodeNameFn<'_>) -> String {
         let names: Vec<_> = self.iter().map(name).collect();
         match names.len() {
@@ -158,7 +158,7 @@ impl NodeSet {
 }
 
 impl LinkSet {
-    /// Describes the links for transcripts.
+    /// Describes the links for the transcript.
     pub(crate) fn describe(&self, name: NodeNameFn<'_>) -> String {
         let of = |nodes: &NodeSet| nodes.describe(name);
         match self {
@@ -193,7 +193,7 @@ mod tests {
     const C: NodeId = NodeId(2);
     const Z: NodeId = NodeId(100);
 
-    /// Each row says whether the set contains A-B, B-A, A-Z, Z-A, B-Z, Z-B and A-A.
+    /// Each row lists whether the set contains A-B, B-A, A-Z, Z-A, B-Z, Z-B and A-A.
     #[test]
     fn fault_direction_matches_only_intended_node_pairs() {
         let set = |nodes: &[NodeId]| NodeSet::from(nodes);

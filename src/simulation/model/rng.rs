@@ -1,8 +1,8 @@
-//! [`Probability`], and the seeded random generator [`SimRng`].
+//! Probabilities and seeded random number generators.
 //!
-//! Each generator is derived from the seed of the run and from its own name. Therefore a new fault
-//! or a new node does not change what other generators draw, and two runs that differ in one fault
-//! stay comparable.
+//! Each [`SimRng`] is seeded from the run's seed and its own name. Adding a fault or a node
+//! therefore leaves the other generators' output unchanged, which keeps runs that differ by one
+//! fault comparable.
 
 use std::time::Duration;
 
@@ -11,24 +11,26 @@ use rand_pcg::Pcg64;
 
 use phalanx_gossip::wire::hash::sha256;
 
-/// A probability in millionths. It is an integer, so that every machine draws the same values.
+/// A probability, in parts per million.
+///
+/// It is stored as an integer so that results are identical on every machine.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Probability(u32);
 
 impl Probability {
-    /// The probability of an event that never happens.
+    /// A probability of 0 %.
     pub const NEVER: Self = Self(0);
-    /// The probability of an event that always happens.
+    /// A probability of 100 %.
     pub const ALWAYS: Self = Self(Self::ONE_MILLION);
     pub(crate) const ONE_MILLION: u32 = 1_000_000;
 
-    /// Returns the probability of `percent` in a hundred, at most 100.
+    /// Creates a probability from a percentage, capped at 100.
     #[must_use]
     pub const fn percent(percent: u32) -> Self {
         Self::new(percent.saturating_mul(10_000))
     }
 
-    /// Returns the probability of `per_million` in a million, at most a million.
+    /// Creates a probability from parts per million, capped at one million.
     #[must_use]
     pub const fn new(per_million: u32) -> Self {
         if per_million > Self::ONE_MILLION {
@@ -38,7 +40,7 @@ impl Probability {
         }
     }
 
-    /// Returns the probability in millionths.
+    /// Returns the probability in parts per million.
     #[must_use]
     pub const fn per_million(self) -> u32 {
         self.0
@@ -46,7 +48,7 @@ impl Probability {
 }
 
 impl std::fmt::Display for Probability {
-    /// Prints a percentage, with as many decimals as it needs.
+    /// Formats the probability as a percentage, without trailing zeros.
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let whole = self.0 / 10_000;
         let parts = self.0 % 10_000;
@@ -58,12 +60,11 @@ impl std::fmt::Display for Probability {
     }
 }
 
-/// A random generator for one purpose.
+/// A seeded RNG dedicated to a single purpose.
 #[derive(Debug)]
 pub(crate) struct SimRng(Pcg64);
 
 impl SimRng {
-    /// Creates the generator with this name for a run with this seed.
     pub(crate) fn new(seed: u64, name: &str) -> Self {
         let bytes = derive_seed(seed, name);
         let (state, stream) = bytes.split_at(16);
@@ -71,13 +72,13 @@ impl SimRng {
         Self(Pcg64::new(number(state), number(stream)))
     }
 
-    /// Draws whether an event with this probability happens.
+    /// Returns `true` with the given probability.
     pub(crate) fn random_bool(&mut self, probability: Probability) -> bool {
         probability != Probability::NEVER
             && self.0.random_range(0..Probability::ONE_MILLION) < probability.per_million()
     }
 
-    /// Draws a number from `min` to `max`. All numbers are equally likely.
+    /// Returns a uniformly distributed number in `min..=max`.
     pub(crate) fn between(&mut self, min: u64, max: u64) -> u64 {
         if min < max {
             self.0.random_range(min..=max)
@@ -86,47 +87,43 @@ impl SimRng {
         }
     }
 
-    /// Draws a byte.
     pub(crate) fn byte(&mut self) -> u8 {
         self.0.random()
     }
 
-    /// Draws 32 bits.
     pub(crate) fn bits(&mut self) -> u32 {
         self.0.random()
     }
 
-    /// Draws a number below `bound`, which is not 0.
+    /// Returns a number in `0..bound`. `bound` must not be 0.
     pub(crate) fn below(&mut self, bound: usize) -> usize {
         self.0.random_range(0..bound)
     }
 
-    /// Draws a time up to `max`, in whole microseconds.
+    /// Returns a duration of at most `max`, in whole microseconds.
     pub(crate) fn up_to(&mut self, max: Duration) -> Duration {
         let max = u64::try_from(max.as_micros()).unwrap_or(u64::MAX);
         Duration::from_micros(self.between(0, max))
     }
 
-    /// Draws 32 bytes.
     pub(crate) fn bytes(&mut self) -> [u8; 32] {
         self.0.random()
     }
 }
 
-/// The generators for the packets of one node and protocol. Each decision has its own generator, so
-/// that no decision changes another.
+/// The packet RNGs for one node and protocol. Each kind of decision has its own so that they don't
+/// influence each other.
 #[derive(Debug)]
 pub(crate) struct PacketRngs {
     pub(crate) duplicate: SimRng,
     pub(crate) latency: SimRng,
-    /// For the second latency of duplicated and reordered packets.
+    /// Used for the extra latency sample of duplicated and reordered packets.
     pub(crate) second_latency: SimRng,
     pub(crate) loss: SimRng,
     pub(crate) reorder: SimRng,
 }
 
 impl PacketRngs {
-    /// Creates the generators with this name for a run with this seed.
     pub(crate) fn new(seed: u64, name: &str) -> Self {
         let of = |purpose: &str| SimRng::new(seed, &format!("{purpose} of {name}"));
         Self {
@@ -139,7 +136,7 @@ impl PacketRngs {
     }
 }
 
-/// Derives the 32 bytes with this name for a run with this seed.
+/// Derives 32 bytes from the run's seed and `name`.
 pub(crate) fn derive_seed(seed: u64, name: &str) -> [u8; 32] {
     sha256(
         &[

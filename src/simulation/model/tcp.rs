@@ -1,12 +1,12 @@
-//! The model of TCP that both simulators use: a [`TcpTable`] of connections, and a [`TcpFlow`] for
-//! each direction of a connection.
+//! The TCP model shared by both simulators.
 //!
-//! Segments arrive reliably and in order. A lost segment is retransmitted, which delays it and all
-//! segments behind it. While a path is cut, segments wait. When it opens again, they are
-//! retransmitted at the sender's next timeout, which has backed off in the meantime.
+//! Connections live in a [`TcpTable`], with one [`TcpFlow`] per direction. Segments arrive reliably
+//! and in order, so retransmitting a lost segment also delays everything behind it. While a path is
+//! cut, segments queue up and the sender backs off. Once it is restored, they are resent at the
+//! sender's next retransmission timeout.
 //!
-//! Each simulator adds what its processes see. The engine adds handshakes and frames, and the
-//! testbed adds sockets.
+//! Each simulator builds its own interface on top: handshakes and frames in the engine, and sockets
+//! in the testbed.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -23,7 +23,7 @@ use phalanx_time::Timestamp;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct TcpConnectionId(u64);
 
-/// One end of a connection.
+/// Identifies one end of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct TcpEndpointId {
     pub(crate) connection: TcpConnectionId,
@@ -47,10 +47,10 @@ impl TcpEndpointId {
     }
 }
 
-/// All connections. `E` is the state of one end.
+/// A table of connections, storing an `E` for each endpoint.
 #[derive(Debug)]
 pub(crate) struct TcpTable<E> {
-    /// The dialer's end and the listener's end of each connection.
+    /// Each connection's endpoints, as `[dialer, listener]`.
     open: BTreeMap<TcpConnectionId, [E; 2]>,
     dialed: u64,
 }
@@ -72,7 +72,7 @@ impl<E> TcpTable<E> {
         id
     }
 
-    /// Removes a connection if both its ends are closed. Returns whether it was removed.
+    /// Removes a connection if both ends are closed, returning whether it did.
     pub(crate) fn remove_if_closed(
         &mut self,
         id: TcpConnectionId,
@@ -90,7 +90,7 @@ impl<E> TcpTable<E> {
         Some(&mut self.open.get_mut(&id.connection)?[id.side as usize])
     }
 
-    /// Returns the ends that meet a condition, in dial order.
+    /// Returns the endpoints that match `is_wanted`, in dial order.
     pub(crate) fn ends(&self, is_wanted: impl Fn(&E) -> bool) -> Vec<TcpEndpointId> {
         self.open
             .iter()
@@ -104,45 +104,45 @@ impl<E> TcpTable<E> {
     }
 }
 
-/// One direction of a connection. `S` is a segment.
+/// One direction of a connection, carrying segments of type `S`.
 #[derive(Debug)]
 pub(crate) struct TcpFlow<S> {
     pub(crate) from: NodeId,
     pub(crate) to: NodeId,
     pub(crate) unacknowledged_since: Option<Timestamp>,
-    /// True if the network drops all segments of this flow for ever.
+    /// Whether the network is permanently dropping this flow's segments.
     pub(crate) is_blackholed: bool,
-    /// The stalled segments. Later segments queue behind them.
+    /// Stalled segments, which any later segments must queue behind.
     pub(crate) waiting: Vec<S>,
     last_arrival: Timestamp,
 }
 
-/// The properties of a segment that decide when it arrives.
+/// The properties that determine when a segment arrives.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct SegmentInfo {
     pub(crate) kind: PacketKind,
-    /// The number of bytes of the stream.
+    /// Payload length in bytes.
     pub(crate) len: usize,
-    /// The number of bytes that TLS records add on the wire.
+    /// TLS record overhead in bytes.
     pub(crate) records_len: usize,
-    /// The first timeout before a lost packet is retransmitted.
+    /// The initial retransmission timeout.
     pub(crate) retransmit: Duration,
-    /// The time after which the sender gives up.
+    /// How long the sender keeps retrying before giving up.
     pub(crate) timeout: Duration,
-    /// False if the segment cannot arrive now, whatever the rules of the fabric say.
+    /// `false` if the recipient is currently unreachable, regardless of any fault rules.
     pub(crate) is_reachable: bool,
 }
 
-/// The time at which stalled segments are retransmitted.
+/// When to retransmit stalled segments.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum RetransmitMode {
-    /// At the sender's next retransmission timeout, which has backed off in the meantime.
+    /// At the sender's next retransmission timeout, which has been backing off during the stall.
     AfterBackoff,
     Immediately,
 }
 
 impl RetransmitMode {
-    /// Returns the mode after a rule with this effect is removed.
+    /// Returns the mode to use after removing a rule with the given effect.
     pub(crate) const fn after(effect: FaultEffect) -> Self {
         match effect {
             FaultEffect::Hold => Self::Immediately,
@@ -163,8 +163,10 @@ impl<S> TcpFlow<S> {
         }
     }
 
-    /// Sends a segment, and records that in the transcript. Returns the segment with the time at
-    /// which it arrives, or keeps it while it cannot arrive.
+    /// Sends a segment and records it in the transcript.
+    ///
+    /// Returns the segment with its arrival time, or queues it and returns `None` if it can't get
+    /// through yet.
     pub(crate) fn transmit<Arrival>(
         &mut self,
         now: Timestamp,
@@ -207,7 +209,7 @@ impl<S> TcpFlow<S> {
         Some((at, segment))
     }
 
-    /// Records that a segment is not acknowledged. Returns whether it is the first one.
+    /// Marks the flow as waiting for an ack, returning `true` if it wasn't already.
     pub(crate) const fn await_ack(&mut self, now: Timestamp) -> bool {
         let is_first = self.unacknowledged_since.is_none();
         if is_first {
@@ -216,9 +218,10 @@ impl<S> TcpFlow<S> {
         is_first
     }
 
-    /// Continues the flow after its path has opened. Returns the waiting segments, which must be
-    /// transmitted again. The backoff is at most as long as they have waited, and at most
-    /// `timeout`.
+    /// Resumes the flow once its path is restored, returning the queued segments for the caller to
+    /// resend.
+    ///
+    /// The backoff is capped at the length of the stall or `timeout`, whichever is shorter.
     pub(crate) fn resume<Arrival>(
         &mut self,
         now: Timestamp,
@@ -236,8 +239,7 @@ impl<S> TcpFlow<S> {
         std::mem::take(&mut self.waiting)
     }
 
-    /// Returns when a segment arrives that would arrive at `at` by itself. It never arrives before
-    /// an earlier segment.
+    /// Delays an arrival time as needed to keep segments in order.
     fn schedule_arrival(&mut self, at: Timestamp) -> Timestamp {
         self.last_arrival = self.last_arrival.max(at);
         self.last_arrival

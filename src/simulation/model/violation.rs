@@ -1,4 +1,4 @@
-//! [`Invariant`]: every invariant with its name; and [`InvariantViolation`].
+//! The invariants that the simulator checks, and the error reported when one is violated.
 
 use std::fmt;
 use std::time::Duration;
@@ -34,93 +34,95 @@ macro_rules! invariants {
 }
 
 invariants! {
-    /// The version that a node has recorded for a live member is replaced only by a version that
-    /// supersedes it.
+    /// A node only replaces a live member's version with one that supersedes it.
     VersionsNeverDecrease = versions_never_decrease,
-    /// A dead or left member becomes live again only in a higher incarnation or a later generation.
-    /// After its tombstone has expired, an older version comes back only if another member reports
-    /// it.
+    /// A dead or departed member only comes back with a higher incarnation or a later generation.
+    /// Once its tombstone has expired, an older version may return, but only if another member
+    /// reports it.
     RevivalRequiresNewerVersion = revival_requires_newer_version,
-    /// The member itself has issued every generation and incarnation that any node has seen.
+    /// Every generation and incarnation in any view was issued by the member it belongs to.
     OnlyOwnerIssuesVersions = only_owner_issues_versions,
-    /// The generation and incarnation of a running node never decrease.
+    /// A running node's generation and incarnation never decrease.
     LocalVersionNeverDecreases = local_version_never_decreases,
-    /// No node suspects itself, reports itself dead or sends datagrams to itself.
+    /// A node never suspects itself, reports itself dead or sends itself a datagram.
     NodeNeverTargetsItself = node_never_targets_itself,
-    /// If a node receives an accusation that its own version does not supersede, it has refuted it
-    /// by the end of the step.
+    /// A node refutes an accusation in the same step that it receives it, unless its current
+    /// version already supersedes the accusation.
     AccusationsAreRefutedImmediately = accusations_are_refuted_immediately,
-    /// A suspicion follows a probe that failed in the same step, a refused connection, or the
-    /// report of another member. A death follows a suspicion, and the report of another member is
-    /// not enough. Both concern a member that the node sees as live.
+    /// Only live members are suspected or declared dead, and never without cause.
+    ///
+    /// A suspicion requires a failed probe in the same step, a refused connection or another
+    /// member's report. A death requires a prior suspicion; another member's report isn't enough.
     SuspicionAndDeathHaveCause = suspicion_and_death_have_cause,
-    /// A node declares a suspect dead only after it has pinged the suspect three times, one probe
-    /// timeout apart. One ping is enough if it had more than eight suspects. The suspicion has
-    /// lasted between its floor and its ceiling, or the suspect's host has refused a connection.
+    /// Before declaring a suspect dead, a node pings it three times, one probe timeout apart.
+    ///
+    /// A single ping is enough if the node had more than eight suspects. The suspicion must also
+    /// have lasted between its minimum and maximum duration, though it may end early if the
+    /// suspect's host refused a connection.
     DeathsFollowFinalCheck = deaths_follow_final_check,
-    /// The score of local health stays within its bounds. It multiplies the time between probes by
-    /// the score plus one. The probes after a probe burst are out of order and do not count.
+    /// The local health score stays within bounds and multiplies the probe interval by `score + 1`.
+    /// Out-of-turn probes following a probe burst are exempt.
     LocalHealthScalesProbeInterval = local_health_scales_probe_interval,
-    /// Only live members are probed. No member is probed over and over while others wait, except
-    /// after a probe burst. No member waits for longer than two rounds.
+    /// Only live members are probed, and they take turns. None is probed repeatedly while others
+    /// wait (except after a probe burst), and none goes more than two rounds without a probe.
     MembersAreProbedRoundRobin = members_are_probed_round_robin,
-    /// The events that a node has reported to its application reproduce its view.
+    /// Replaying the events a node reported to its application reproduces its view.
     EventsMatchView = events_match_view,
-    /// No datagram is longer than the agreed limit.
+    /// No datagram exceeds the configured size limit.
     DatagramsRespectSizeLimit = datagrams_respect_size_limit,
-    /// A datagram that is refused changes no view.
+    /// A refused datagram never changes the recipient's view.
     RefusedDatagramsChangeNothing = refused_datagrams_change_nothing,
-    /// All members have the same cluster name and the same security mode.
+    /// All members share the same cluster name and security mode.
     MembersAreAdmissible = members_are_admissible,
-    /// After all views agree, none has two live members at one address.
+    /// Once views have converged, no two live members share an address.
     LiveAddressesAreUnique = live_addresses_are_unique,
-    /// A member that has left is not reported dead.
+    /// A member that has left is never reported as dead.
     LeftMembersAreNotReportedDead = left_members_are_not_reported_dead,
-    /// No tombstone exists for longer than its lifetime.
+    /// No tombstone outlives its TTL.
     TombstonesExpire = tombstones_expire,
-    /// No node requests a wakeup in the past, or wakeups in a busy loop.
+    /// A node never requests a wakeup in the past or spins in a busy loop.
     NoSpuriousWakeups = no_spurious_wakeups,
-    /// A node sends datagrams only to members that it has admitted.
+    /// A node only sends datagrams to members it has admitted.
     DatagramsGoToMembersOnly = datagrams_go_to_members_only,
-    /// The reply to a refused datagram is no longer than that datagram. Otherwise an attacker could
-    /// use a node to amplify traffic against others.
+    /// The reply to a refused datagram is never larger than the datagram itself, so nodes can't be
+    /// used for amplification attacks.
     NoAmplification = no_amplification,
-    /// No update is sent more often than the number of members demands.
+    /// No update is retransmitted more often than the cluster size calls for.
     RetransmitsAreBounded = retransmits_are_bounded,
-    /// Every node that does not run is seen as live by no other node.
+    /// No node still sees a stopped node as live.
     CrashesAreDetected = crashes_are_detected,
-    /// Every running node is seen as alive by all nodes that belong to its cluster, in its latest
-    /// version.
+    /// Every node sees each running node in its cluster as alive and at its latest version.
     ViewsConverge = views_converge,
-    /// No running node is seen in an earlier generation.
+    /// No view still holds an earlier generation of a running node.
     NewGenerationReplacesOld = new_generation_replaces_old,
-    /// No update is still waiting to be sent.
+    /// No updates are left waiting to be gossiped.
     GossipQueueEmpties = gossip_queue_empties,
-    /// The score of local health is back at 0, or at most 2 if acks come after the probe timeout.
+    /// The local health score returns to 0, or to at most 2 if acks take longer than the probe
+    /// timeout.
     LocalHealthRecovers = local_health_recovers,
-    /// The latest metadata of each running node are known to all nodes that belong to its cluster.
+    /// Each running node's latest metadata has reached every node in its cluster.
     MetadataConverges = metadata_converges,
-    /// Views that agree stay unchanged.
+    /// Views stop changing once they have converged.
     ViewsStayStable = views_stay_stable,
 }
 
-/// A violation of an invariant.
+/// Error returned when a run violates an invariant.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct InvariantViolation {
     /// The seed that reproduces the violation.
     pub seed: u64,
-    /// The time since the start of the run.
+    /// When the violation occurred, relative to the start of the run.
     pub after: Duration,
-    /// The violated invariant.
+    /// The invariant that was violated.
     pub invariant: Invariant,
-    /// The node that violates it, or `None` for the run as a whole.
+    /// The offending node, or `None` if the violation concerns the run as a whole.
     pub node: Option<MemberId>,
-    /// The member that the node's error concerns.
+    /// The member that the node was wrong about, if any.
     pub subject: Option<MemberId>,
-    /// The expected result.
+    /// What the check expected.
     pub expected: String,
-    /// The actual result.
+    /// What the check found instead.
     pub seen: String,
 }
 
@@ -145,18 +147,17 @@ impl fmt::Display for InvariantViolation {
 
 impl std::error::Error for InvariantViolation {}
 
-/// The result of a check that failed. It does not yet have the node and the time.
+/// A failed check, before the node and time have been attached.
 #[derive(Debug)]
 pub(crate) struct InvariantFailure {
     pub(crate) invariant: Invariant,
-    /// The member that the node's error concerns.
+    /// The member that the node was wrong about, if any.
     pub(crate) subject: Option<NodeId>,
     pub(crate) expected: String,
     pub(crate) seen: String,
 }
 
 impl Invariant {
-    /// Reports this invariant as violated.
     pub(crate) fn failure(
         self,
         expected: impl Into<String>,
@@ -170,8 +171,7 @@ impl Invariant {
         }
     }
 
-    /// Reports this invariant as violated unless `holds` is true. `describe` returns the expected
-    /// and the actual result.
+    /// Fails unless `holds` is true, calling `describe` for the expected and actual results.
     pub(crate) fn require<E: Into<String>, S: Into<String>>(
         self,
         holds: bool,
@@ -186,7 +186,7 @@ impl Invariant {
 }
 
 impl InvariantFailure {
-    /// Names the member that the node's error concerns.
+    /// Sets the member that the node was wrong about.
     pub(crate) fn about(self, subject: impl Into<Option<NodeId>>) -> Self {
         let subject = subject.into();
         Self { subject, ..self }

@@ -1,5 +1,7 @@
-//! [`data`]: the data of the page, as JSON. Times are microseconds since the start of the run, and
-//! nodes are numbered in the order in which they were added.
+//! Builds the JSON data embedded in the report.
+//!
+//! Times are in microseconds since the start of the run, and nodes are numbered in the order they
+//! were added.
 
 use serde_json::{Value, json};
 
@@ -9,9 +11,9 @@ use crate::model::nodes::NodeId;
 use crate::model::violation::Invariant;
 use crate::transcript::{FaultPhase, PacketOutcome, Transcript, TranscriptEntry};
 
-/// The most lines in the list of a page. The page says if some are missing.
+/// The maximum number of lines in the report's event list. The report notes when any were omitted.
 const LINES_MAX: usize = 20_000;
-/// The most messages that a page has. The page says if some are missing.
+/// The maximum number of messages in a report. The report notes when any were omitted.
 const MESSAGES_MAX: usize = 200_000;
 
 pub(super) fn data(transcript: &Transcript, meta: &HtmlReportMeta<'_>) -> Value {
@@ -31,10 +33,10 @@ pub(super) fn data(transcript: &Transcript, meta: &HtmlReportMeta<'_>) -> Value 
         "about": meta.description,
         "expectations": expectations(meta),
         "replay": meta.replay_command,
-        // The seed is text, because a number in JavaScript cannot have 64 bits.
+        // Use a string, since JavaScript numbers can't hold 64-bit integers.
         "seed": transcript.seed().to_string(),
         "trace_hash": format!("{:016x}", transcript.trace_hash()),
-        // The planned length of the run. The page may show more.
+        // The planned duration. The report may extend beyond it.
         "length": micros(meta.duration),
         "end": end,
         "failure": meta.failure.map(|failure| json!({
@@ -57,17 +59,16 @@ pub(super) fn data(transcript: &Transcript, meta: &HtmlReportMeta<'_>) -> Value 
         "lanes": series.lanes,
         "observers": series.observers,
         "curve": series.convergence,
-        // Each entry has its time, its mark and its line.
+        // Each entry is `[time, mark, text]`.
         "entries": lines,
         "entries_total": total_lines,
-        // Each message has its time, sender, recipient, kind, length in bytes, and time of arrival
-        // or null.
+        // Each message is `[time, sender, recipient, kind, bytes, arrival time or null]`.
         "messages": messages,
         "messages_total": total_messages,
     })
 }
 
-/// Returns the text of each expectation, and whether it has failed. The invariants are the last.
+/// Lists each expectation and whether it failed, with a final line for the invariants.
 fn expectations(meta: &HtmlReportMeta<'_>) -> Vec<Value> {
     let rule = meta.failure.map(|failure| failure.rule.as_str());
     let line = |text: &str, has_failed: bool| json!({ "text": text, "failed": has_failed });
@@ -83,7 +84,7 @@ fn expectations(meta: &HtmlReportMeta<'_>) -> Vec<Value> {
         .collect()
 }
 
-/// Returns the faults of the network, and the other faults of nodes.
+/// Collects the network faults from the transcript and the node faults from `meta`.
 fn fault_spans(transcript: &Transcript, meta: &HtmlReportMeta<'_>) -> Vec<Value> {
     let mut spans = Vec::new();
     for entry in transcript.entries() {
@@ -117,8 +118,8 @@ fn fault_spans(transcript: &Transcript, meta: &HtmlReportMeta<'_>) -> Vec<Value>
         .collect()
 }
 
-/// Returns the lines of the list, and their full number. If there are too many, early changes of
-/// views and early log lines are left out.
+/// Returns the event list and its untruncated length. If it is too long, the oldest view changes
+/// and log lines are dropped.
 fn lines(
     transcript: &Transcript,
     meta: &HtmlReportMeta<'_>,
@@ -147,7 +148,7 @@ fn lines(
         (at, mark, transcript.format_entry(entry))
     };
     let mut lines: Vec<_> = entries.into_iter().map(line).collect();
-    // The transcript has violations of invariants, but not of expectations.
+    // The transcript records invariant violations but not failed expectations.
     if let Some(failure) = meta.failure
         && lines.iter().all(|(_, mark, _)| *mark != "violation")
     {
@@ -158,7 +159,7 @@ fn lines(
     (lines, total)
 }
 
-/// Returns the last messages, and the full number of messages.
+/// Returns the most recent messages and the total number sent.
 fn messages(transcript: &Transcript) -> (Vec<Value>, usize) {
     let sent = transcript.entries().iter().filter_map(|entry| match entry {
         TranscriptEntry::Sent(sent) => Some(sent),

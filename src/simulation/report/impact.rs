@@ -1,4 +1,4 @@
-//! [`FaultImpact`]: how the cluster reacted to each fault of a scenario.
+//! Measures how the cluster reacted to each fault in a scenario.
 //!
 //! The transcript is replayed while tracking which faults are in effect. Since faults can overlap,
 //! a suspicion or death is attributed to the faults that explain it best (see [`Relevance`]), so
@@ -14,8 +14,8 @@ use crate::scenario::{PlannedFault, ScenarioCase};
 use crate::transcript::{ObservedChange, ProcessState, Transcript, TranscriptEntry};
 use phalanx_gossip::member::{Generation, MemberState, MemberVersion};
 
-/// How long after its end a fault can still be blamed for a suspicion. A probe that the fault
-/// disrupted only fails at the end of its interval, which local health can stretch ninefold.
+/// How long after it ends a fault can still be blamed for a suspicion. A disrupted probe only fails
+/// at the end of its interval, which local health can stretch ninefold.
 const AFTERMATH: Duration = Duration::from_secs(10);
 
 /// An observer and the member it observes.
@@ -30,16 +30,16 @@ pub struct FaultImpact {
     pub at_ms: u64,
     /// How long the fault lasted, or `None` if it outlasted the run.
     pub lasted_ms: Option<u64>,
-    /// How often the fault occurred. Repetitions are only merged if they all went unnoticed.
+    /// How many times the fault occurred. Repetitions are only merged if they all went unnoticed.
     pub times: usize,
-    /// The time from the start of the fault to the first suspicion.
+    /// How long after the fault began a member was first suspected.
     pub suspected_after_ms: Option<u64>,
-    /// The time from the start of the fault until a member was first declared dead.
+    /// How long after the fault began a member was first declared dead.
     pub first_death_after_ms: Option<u64>,
-    /// The time from the start of the fault until every node had seen all the members it lost as
-    /// dead or left.
+    /// How long after the fault began every node had marked all the members it lost as dead or
+    /// left.
     pub known_to_all_after_ms: Option<u64>,
-    /// The time from the end of the fault until the affected nodes saw each other as alive again.
+    /// How long after the fault ended the affected nodes saw each other as alive again.
     pub recovered_after_ms: Option<u64>,
 }
 
@@ -80,7 +80,7 @@ impl FaultImpact {
         parts.join(", ")
     }
 
-    /// Formats the time at which the fault began.
+    /// Formats the fault's start time.
     #[must_use]
     pub fn start(&self) -> String {
         match self.at_ms {
@@ -102,7 +102,8 @@ impl FaultImpact {
     }
 }
 
-/// Formats a duration in milliseconds, or in seconds to one decimal place from a second upwards.
+/// Formats durations under a second in milliseconds, and longer ones in seconds to one decimal
+/// place.
 fn format_millis(millis: u64) -> String {
     let tenths = (millis + 50) / 100;
     match (millis, tenths % 10) {
@@ -117,7 +118,7 @@ fn millis(time: Duration) -> u64 {
     u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
 }
 
-/// Measures the impact of each fault, in order of their start times.
+/// Measures each fault's impact, returning the results ordered by start time.
 ///
 /// `elapsed` is how far the run got, which is less than the scenario's duration if it failed.
 #[must_use]
@@ -126,7 +127,7 @@ pub fn fault_impacts(
     transcript: &Transcript,
     elapsed: Duration,
 ) -> Vec<FaultImpact> {
-    // Beyond its duration, a run heals all faults to check the liveness invariants.
+    // Ignore anything past the scenario's duration, when faults are healed for the liveness checks.
     let end = elapsed.min(case.scenario.duration.0);
     let faults = case.plan.planned_faults.iter();
     let mut faults: Vec<_> = faults.filter(|fault| fault.from <= end).collect();
@@ -184,8 +185,8 @@ fn merge_unnoticed_repetitions(trackers: Vec<Tracker<'_>>) -> Vec<FaultImpact> {
     merged.into_iter().map(|(_, impact)| impact).collect()
 }
 
-/// The start or end of a fault. A fault covers the transcript entries at both of these times, so a
-/// start is applied before simultaneous entries and an end after them.
+/// The start or end of a fault. Both bounds are inclusive, so a start is applied before any
+/// transcript entries with the same timestamp, and an end after them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Edge {
     Start,
@@ -195,15 +196,15 @@ enum Edge {
 /// How well a fault explains why one node suspects another, from weakest to strongest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Relevance {
-    /// It disturbed the pair until this recent time.
+    /// The fault was degrading traffic between the pair, but recently ended at the given time.
     Disturbed(Duration),
-    /// It is disturbing the pair, but some traffic gets through.
+    /// The fault is degrading traffic between the pair, but some still gets through.
     Disturbs,
-    /// It separated the pair until this recent time.
+    /// The fault was separating the pair, but recently ended at the given time.
     Separated(Duration),
-    /// It is separating the pair.
+    /// The fault is currently separating the pair.
     Separates,
-    /// It has stopped or paused the suspected member.
+    /// The fault has stopped or paused the suspected member.
     Stops,
 }
 
@@ -245,7 +246,7 @@ impl Tracker<'_> {
         millis(now.saturating_sub(self.fault.from))
     }
 
-    /// Records a suspicion or death that this fault is blamed for.
+    /// Attributes a suspicion or death to this fault.
     fn blame(&mut self, now: Duration, pair: Pair, state: MemberState) {
         let after = self.since_start(now);
         if state == MemberState::Suspect {
@@ -312,8 +313,8 @@ struct NodeState {
 struct Replay<'a> {
     trackers: Vec<Tracker<'a>>,
     nodes: Vec<NodeState>,
-    /// Whether an observer ever sees a member, indexed in that order. Pairs that never meet, such
-    /// as nodes of different clusters, have nothing to recover.
+    /// Whether an observer ever sees a member, indexed as `[observer][member]`. Pairs that never
+    /// meet, such as nodes in different clusters, have nothing to recover from.
     meets: Vec<Vec<bool>>,
 }
 
@@ -421,7 +422,8 @@ impl<'a> Replay<'a> {
         }
     }
 
-    /// Returns the pairs that must see each other as alive for an ended fault to count as recovered.
+    /// Returns the pairs that must see each other as alive before the cluster counts as recovered
+    /// from a fault.
     fn unrecovered_at_end(&self, tracker: &Tracker<'_>) -> BTreeSet<Pair> {
         let is_wrong = |observer, subject: NodeId| {
             self.nodes[subject.index()].is_running && !self.sees_alive(observer, subject)
@@ -433,7 +435,8 @@ impl<'a> Replay<'a> {
                 && !self.is_separated(observer, subject)
         });
         if reachable.is_empty() {
-            // If another fault blocks all recovery, the wait for that fault is part of the figure.
+            // If another fault blocks recovery entirely, count the time spent waiting for it to
+            // end.
             self.pairs(|observer, subject| {
                 is_wrong(observer, subject) && is_blamed(observer, subject)
             })
@@ -442,7 +445,7 @@ impl<'a> Replay<'a> {
         }
     }
 
-    /// Returns the pairs with a running observer that satisfy `is_wanted`.
+    /// Returns the pairs that satisfy `is_wanted` and whose observer is running.
     fn pairs(&self, is_wanted: impl Fn(NodeId, NodeId) -> bool) -> BTreeSet<Pair> {
         let nodes = || (0..).map(NodeId).take(self.nodes.len());
         nodes()
@@ -473,7 +476,7 @@ mod tests {
     use super::*;
     use crate::scenario::{LoadedScenario, SimRunner, run};
 
-    /// Runs five nodes with these timeline entries, followed by any further top-level keys.
+    /// Runs five nodes with the given timeline entries. `rest` adds further top-level keys.
     fn simulate(timeline: &str, rest: &str) -> (Vec<FaultImpact>, SimRunner) {
         let text = format!("nodes: {{count: 5}}\ntimeline: [{timeline}]\n{rest}");
         let loaded = LoadedScenario::parse(&text, Path::new("impact.yaml")).unwrap();

@@ -1,18 +1,19 @@
-//! [`page`]: writes a run as one HTML page, which needs no other file and no network.
+//! Renders a run as a self-contained HTML page that works offline.
 //!
-//! The result comes first, with the command that replays the run. Below it, one time axis is shared
-//! by the faults, the curve of convergence, and a lane for each node. A lane shows how many other
-//! nodes see the node as alive, suspect, dead or left, with one row per observer in small
-//! clusters. A strip below it shows the node's quorum
-//! status, if the transcript has it. Messages are drawn on request, if the
-//! transcript has them. The list at the end shows the entries of the visible time. After a failed
-//! run, the page begins with the last seconds before the failure.
+//! The page starts with the result and a command to replay the run. Below that, the faults, a
+//! convergence curve and one lane per node share a common time axis. Each lane shows how many other
+//! nodes see that node as alive, suspect, dead or left, with one row per observer in small
+//! clusters. If the transcript includes quorum status, it appears as a strip under each lane, and
+//! recorded messages can be overlaid on request.
+//!
+//! A list at the bottom shows the transcript entries in the visible time range. If the run failed,
+//! the page opens on the seconds leading up to the failure.
 //!
 //! | module | owns |
 //! |---|---|
 //! | `impact` | detection and recovery times, shared with the terminal and JSON output |
-//! | `timeline` | the series that the chart draws: process states, lanes, convergence |
-//! | `data` | the data of the page, as JSON |
+//! | `timeline` | the chart series: process states, lanes and convergence |
+//! | `data` | the JSON data embedded in the page |
 //! | `page.html`, `page.css`, `page.js` | the page itself |
 
 mod data;
@@ -26,38 +27,41 @@ use super::transcript::Transcript;
 use data::data;
 pub use impact::{FaultImpact, fault_impacts};
 
-/// The parts of a page that do not come from the transcript.
+/// Report details that aren't available from the transcript.
 #[derive(Clone, Debug, Default)]
 pub struct HtmlReportMeta<'a> {
-    /// The title of the run.
+    /// The report's title.
     pub title: &'a str,
-    /// A description of the run, in one or two sentences.
+    /// A one- or two-sentence description of the run.
     pub description: &'a str,
-    /// The command that runs it again.
+    /// A command that reproduces the run.
     pub replay_command: &'a str,
-    /// The expectations of the run. The page marks the one that `failure` names.
+    /// The run's expectations. If `failure` refers to one of them, it is marked as failed.
     pub expectations: Vec<ExpectationLine>,
-    /// True if the run has checked the invariants of the protocol.
+    /// Whether the run checked the protocol invariants.
     pub checks_invariants: bool,
     /// The failed invariant or expectation, or `None` if the run succeeded.
     pub failure: Option<&'a ScenarioFailure>,
-    /// The planned length of the run.
+    /// How long the run was planned to last.
     pub duration: Duration,
-    /// The faults of nodes. The faults that the transcript has are drawn anyway.
+    /// Node faults to draw, in addition to the network faults recorded in the transcript.
     pub fault_spans: Vec<FaultSpan>,
     /// The cluster's reaction to each fault, as measured by [`fault_impacts`].
     pub impacts: &'a [FaultImpact],
-    /// The view of each node at the end of the run, one line each.
+    /// Each node's final view, one line per node.
     pub views: Vec<String>,
-    /// The page opens on the run up to this time. With `None`, it opens on the seconds around the
-    /// failure, or on the whole run if that has succeeded.
+    /// Where the initially visible time range ends.
+    ///
+    /// If `None`, the page opens on the seconds around the failure, or on the whole run if it
+    /// succeeded.
     pub shown_until: Option<Duration>,
 }
 
-/// Returns the HTML page of a run.
+/// Renders a run as an HTML page.
 #[must_use]
 pub fn page(transcript: &Transcript, meta: &HtmlReportMeta<'_>) -> String {
-    // Within a script element, `</script>` would end the data early, and `<!--<script>` too late.
+    // Escape `<`, since `</script>` would close the script element early and `<!--<script>` would
+    // keep it open.
     let json = data(transcript, meta).to_string().replace('<', r"\u003c");
     include_str!("page.html")
         .replace("{title}", &escape(meta.title))
@@ -66,12 +70,12 @@ pub fn page(transcript: &Transcript, meta: &HtmlReportMeta<'_>) -> String {
         .replace("{data}", &json)
 }
 
-/// Returns a time in the unit of the page.
+/// Converts to microseconds, the unit used by the page.
 fn micros(time: Duration) -> u64 {
     u64::try_from(time.as_micros()).unwrap_or(u64::MAX)
 }
 
-/// Escapes text for HTML. Braces are escaped too, because the template uses them.
+/// Escapes text for HTML, including braces, which the template uses for placeholders.
 fn escape(text: &str) -> String {
     let text = text.replace('&', "&amp;").replace('<', "&lt;");
     text.replace('{', "&#123;")

@@ -1,7 +1,6 @@
-//! [`ChartSeries`]: computes from a transcript's entries the activity of nodes, and how they saw
-//! each other.
+//! Turns a transcript into chart series showing each node's state and how other nodes saw it.
 //!
-//! A process keeps nothing from earlier runs. Therefore a view begins at its observer's last start.
+//! Nothing survives a restart, so a node's view starts out empty each time it comes up.
 
 use std::iter::zip;
 
@@ -9,31 +8,29 @@ use super::micros;
 use crate::transcript::{ProcessState, Transcript, TranscriptEntry};
 use phalanx_gossip::member::MemberState;
 
-/// The most times at which the curve gets a value.
+/// The maximum number of samples in the convergence curve.
 const SAMPLES_MAX: u64 = 2_000;
-/// The most steps of all nodes together. Without this limit, the size of a page would grow with the
-/// square of the number of nodes.
+/// The maximum number of samples across all nodes. Without this, report size would grow
+/// quadratically with the node count.
 const STEPS_MAX: u64 = 200_000;
-/// The largest cluster whose lanes show each observer separately.
+/// The largest cluster for which lanes show a separate row per observer.
 const OBSERVER_ROWS_MAX: usize = 7;
 
-/// Values with the times at which they begin, in microseconds since the start of the run.
+/// A step function, given as values and their start times in microseconds since the run began.
 type TimeSeries<T> = Vec<(u64, T)>;
 
-/// The values that the page draws.
 #[derive(Debug)]
 pub(super) struct ChartSeries {
-    /// The activity of each node.
+    /// Each node's process state.
     pub(super) activities: Vec<TimeSeries<ProcessState>>,
-    /// The quorum status of each node. It is empty while the node is down or has never had one.
+    /// Each node's quorum status, or an empty string while it is down or hasn't reported one.
     pub(super) quorums: Vec<TimeSeries<&'static str>>,
-    /// The number of running nodes that saw each node as alive, suspect, dead and left.
+    /// For each node, how many running nodes saw it as alive, suspect, dead and left.
     pub(super) lanes: Vec<TimeSeries<[usize; 4]>>,
     /// How each node was seen, indexed by subject and then by observer. Empty for large clusters.
     pub(super) observers: Vec<Vec<TimeSeries<&'static str>>>,
-    /// The share of correct records among all ordered pairs whose first node is running. A record
-    /// is correct if the first node sees a running second node as alive, or a stopped one as not
-    /// live.
+    /// The fraction of records that are correct, across all running observers and all other nodes.
+    /// A record is correct if it shows a running node as alive or a stopped node as not live.
     pub(super) convergence: TimeSeries<f64>,
 }
 
@@ -54,7 +51,7 @@ impl ChartSeries {
             },
             convergence: Vec::new(),
         };
-        // The time of the first change since the last value of the curve.
+        // When the first change since the last sample happened.
         let mut changed_at = Some(0);
         for entry in transcript.entries() {
             let at = micros(transcript.elapsed(entry.at()));
@@ -107,20 +104,19 @@ impl ChartSeries {
     }
 }
 
-/// Adds a value if it differs from the last one.
 fn push_if_changed<T: PartialEq>(timeline: &mut TimeSeries<T>, at: u64, value: T) {
     if timeline.last().is_none_or(|(_, last)| *last != value) {
         timeline.push((at, value));
     }
 }
 
-/// The state in which each running node sees each other node.
+/// Tracks how each running node sees every other node.
 #[derive(Debug)]
 struct ViewCounts {
-    /// The states, by observer and then by subject.
+    /// Indexed by observer, then by subject.
     states: Vec<Vec<Option<MemberState>>>,
     is_up: Vec<bool>,
-    /// For each subject, the number of nodes that see it in each state.
+    /// For each subject, how many nodes see it in each state.
     seen: Vec<[usize; 4]>,
 }
 
@@ -146,7 +142,7 @@ impl ViewCounts {
         }
     }
 
-    /// Records that a node starts or ends. Its view ends with it.
+    /// Marks a node as up or down, clearing its view when it goes down.
     fn set_up(&mut self, node: usize, is_up: bool) {
         if !is_up {
             for subject in 0..self.is_up.len() {
@@ -187,7 +183,7 @@ mod tests {
         step.expect("steps start at 0").1
     }
 
-    /// Three nodes. The third is alone from 5 s to 40 s, is killed at 60 s, and is back at 90 s.
+    /// The last of three nodes is isolated from 5 s to 40 s, killed at 60 s and restarted at 90 s.
     #[test]
     fn report_charts_reflect_partition_crash_and_restart() {
         let mut network = Network::new(NetworkOptions::default(), 1);

@@ -1,14 +1,14 @@
-//! Checks that scenarios of `cost: quick` are quick.
+//! Checks that scenarios marked `cost: quick` really are quick.
 //!
-//! The cost of a run is the number of events that the simulator schedules. That number predicts
-//! CPU time only roughly, because events cost more with TLS and in large clusters. But it does not
-//! depend on the machine or its load.
+//! Cost is measured as the number of events the simulator schedules. This is only a rough proxy for
+//! CPU time, since events are more expensive with TLS and in large clusters, but it doesn't depend
+//! on the machine or its load.
 
 use super::docs_tests::scenarios;
 use super::{LoadedScenario, ScenarioCost, SimRunner, run};
 
-/// The most events of a quick scenario, as the mean of its seeds. An event takes about 1 to 12 µs
-/// in a release build.
+/// The event budget for a quick scenario, averaged over its seeds. Each event takes about 1 to 12
+/// µs in a release build.
 const QUICK_MAX_EVENTS: u64 = 140_000;
 const SEEDS: u64 = 3;
 

@@ -1,5 +1,5 @@
-//! Compares the tables of `docs/reference/scenarios.md` with the types, and reads every shipped
-//! scenario.
+//! Checks that the schema and the tables in `docs/reference/scenarios.md` match the types, and that
+//! every shipped scenario parses.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -13,7 +13,7 @@ use super::{LoadedScenario, Scenario};
 const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../..");
 const MARK: &str = "<!-- reference: written by a test -->\n";
 
-/// After a change of the types, `UPDATE_DOCS=1 cargo test docs` updates both files.
+/// After changing the types, run `UPDATE_DOCS=1 cargo test docs` to regenerate both files.
 #[test]
 fn schema_and_docs_match_scenario_types() {
     let schema = schemars::schema_for!(Scenario).to_value();
@@ -22,7 +22,7 @@ fn schema_and_docs_match_scenario_types() {
     let (text, _) = found.split_once(MARK).expect("the docs have a mark");
     let text = format!("{text}{MARK}{}", reference(&schema));
     let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("scenario/schema.json");
-    // Without indentation, because the binary contains the file.
+    // Strip the indentation, since the file is embedded in the binary.
     let schema = serde_json::to_string_pretty(&schema)
         .unwrap()
         .lines()
@@ -41,10 +41,11 @@ fn schema_and_docs_match_scenario_types() {
     }
 }
 
-/// The most rows of an earlier type that are repeated.
+/// A type that shares more rows than this with an earlier type refers to it instead of repeating
+/// them.
 const EQUAL_ROWS_MAX: usize = 5;
 
-/// Returns a section for each type, and first for the file.
+/// Generates the reference, with a section for the top level followed by one per type.
 fn reference(schema: &Json) -> String {
     let types = schema["$defs"]
         .as_object()
@@ -81,7 +82,7 @@ fn reference(schema: &Json) -> String {
     text
 }
 
-/// Returns the keys of a mapping, with what they take and mean.
+/// Returns the name, type and description of each key in a mapping.
 fn keys(schema: &Json) -> Vec<(&str, String, String)> {
     schema["properties"]
         .as_object()
@@ -103,7 +104,7 @@ fn description(schema: &Json) -> String {
     text.split_whitespace().collect::<Vec<_>>().join(" ")
 }
 
-/// Returns the type of a value, briefly.
+/// Returns a short name for a value's type.
 fn type_name(schema: &Json) -> String {
     let name = schema["$ref"]
         .as_str()
@@ -120,7 +121,7 @@ fn type_name(schema: &Json) -> String {
     }
 }
 
-/// A scenario that is written again reads as the same scenario.
+/// Serializing a scenario and parsing it again yields the same scenario.
 #[test]
 fn shipped_scenarios_round_trip_through_yaml() {
     for file in scenarios() {

@@ -1,21 +1,22 @@
-//! Scenarios. A scenario is a YAML file that describes a simulated cluster, its faults and what
-//! must hold.
+//! YAML scenarios that describe a simulated cluster, its faults and the expected outcome.
 //!
-//! [`LoadedScenario::load`] reads a file and checks it. A [`ScenarioCase`] is a scenario with a
-//! seed. Its [`RunPlan`] has steps at fixed times. [`run`] executes the plan on a [`SimRunner`],
-//! and evaluates the expectations. `docs/reference/scenarios.md` describes the files, and
-//! `schema.json` is their JSON Schema.
+//! Use [`LoadedScenario::load`] to read and validate a file. Combining it with a seed gives a
+//! [`ScenarioCase`], whose [`RunPlan`] lists steps at fixed times. [`run`] then executes the plan
+//! on a [`SimRunner`] and checks the expectations.
+//!
+//! The file format is documented in `docs/reference/scenarios.md`, and `schema.json` contains its
+//! JSON Schema.
 //!
 //! | module | owns |
 //! |---|---|
-//! | `spec::units`, `spec::selector`, `spec::timed` | the syntax of numbers with units, sets of nodes, and mappings with a time |
-//! | `spec::scenario`, `spec::link`, `spec::certificate`, `spec::fault`, `spec::chaos`, `spec::timeline`, `spec::expectations` | the keys of a file |
-//! | `spec::describe` | the expectations in words |
-//! | `spec::validate`, `spec::settings` | checks of a whole file, and the settings of each node |
-//! | `execution::plan`, `execution::expand`, `execution::action`, `execution::planned_fault` | the timeline at fixed times, for one seed |
-//! | `execution::run`, `execution::evaluate` | the run, and the evaluation |
-//! | `execution::sim_runner` | the runner on the virtual network |
-//! | `execution::shrink` | the search for a smaller scenario that fails in the same way |
+//! | `spec::units`, `spec::selector`, `spec::timed` | syntax for values with units, node sets and timed entries |
+//! | `spec::scenario`, `spec::link`, `spec::certificate`, `spec::fault`, `spec::chaos`, `spec::timeline`, `spec::expectations` | the file's keys |
+//! | `spec::describe` | human-readable descriptions of expectations |
+//! | `spec::validate`, `spec::settings` | whole-file validation and per-node settings |
+//! | `execution::plan`, `execution::expand`, `execution::action`, `execution::planned_fault` | resolving the timeline for a given seed |
+//! | `execution::run`, `execution::evaluate` | running a plan and checking expectations |
+//! | `execution::sim_runner` | driving the simulated network |
+//! | `execution::shrink` | finding a smaller scenario that fails the same way |
 
 #[cfg(test)]
 mod cost_tests;
@@ -72,54 +73,54 @@ use phalanx_config::ConfigError;
 use phalanx_config::source::read_text;
 use spec::selector::NodeTable;
 
-/// The reason why a scenario cannot run.
+/// Error returned when a scenario can't be loaded.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ScenarioError {
     /// The file could not be read.
     #[error("cannot read scenario {}", file.display())]
     Read {
-        /// The path of the file.
+        /// The path to the scenario file.
         file: PathBuf,
-        /// The error of the system.
+        /// The underlying I/O error.
         #[source]
         cause: io::Error,
     },
-    /// A setting of a node is wrong.
+    /// A node's settings are invalid.
     #[error(transparent)]
     Settings(#[from] ConfigError),
-    /// Anything else in the file is wrong.
+    /// Some other part of the file is invalid.
     #[error("{}:{line}: {message}", file.display())]
     Invalid {
-        /// The path of the file.
+        /// The path to the scenario file.
         file: PathBuf,
-        /// The number of the line with the mistake.
+        /// The line containing the error.
         line: u64,
-        /// The mistake, and the correction.
+        /// What is wrong and how to fix it.
         message: String,
     },
 }
 
-/// A scenario that was read and checked.
+/// A parsed and validated scenario.
 #[derive(Clone, Debug)]
 pub struct LoadedScenario {
-    /// The path of its file.
+    /// The path to the scenario file.
     pub file: PathBuf,
-    /// The content of the file.
+    /// The file's parsed contents.
     pub scenario: Scenario,
     node_table: NodeTable,
 }
 
-/// A scenario and a seed. A run depends on nothing else.
+/// A scenario paired with a seed, which together fully determine a run.
 #[derive(Clone, Debug)]
 pub struct ScenarioCase {
-    /// The path of the scenario's file.
+    /// The path to the scenario file.
     pub file: PathBuf,
     /// The cluster, its faults and the expectations.
     pub scenario: Scenario,
-    /// The seed from which all random choices of the run follow.
+    /// The seed for all of the run's random choices.
     pub seed: u64,
-    /// The steps of the run.
+    /// The steps to perform.
     pub plan: RunPlan,
     node_table: NodeTable,
 }
@@ -131,27 +132,26 @@ impl ScenarioCase {
         self.node_table.len() as usize
     }
 
-    /// Returns the faults that the report of a run shows. The report finds faults of the network by
-    /// itself.
+    /// Returns the node faults to show in a report. Network faults aren't included, since the
+    /// report reads them from the transcript.
     #[must_use]
     pub fn fault_spans(&self) -> Vec<FaultSpan> {
         self.plan.fault_spans.clone()
     }
 }
 
-/// An invariant or an expectation that did not hold.
+/// A violated invariant or an unmet expectation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ScenarioFailure {
-    /// The name of the invariant or expectation. It is the same for two runs that fail in the same
-    /// way.
+    /// The name of the invariant or expectation. Runs that fail the same way report the same name.
     pub rule: String,
-    /// The time since the start of the run.
+    /// When the failure occurred, relative to the start of the run.
     pub at: Duration,
-    /// The node that shows it.
+    /// The node where the failure was observed, if any.
     pub node: Option<NodeId>,
-    /// An explanation.
+    /// A description of what went wrong.
     pub message: String,
-    /// The seed of the run.
+    /// The seed that reproduces the failure.
     pub seed: u64,
 }
 
@@ -168,7 +168,7 @@ impl fmt::Display for ScenarioFailure {
 impl std::error::Error for ScenarioFailure {}
 
 impl Scenario {
-    /// Returns the scenario as YAML, without keys that have their default values.
+    /// Serializes the scenario as YAML, omitting keys that have their default values.
     #[must_use]
     pub fn to_yaml(&self) -> String {
         let mut written = serde_json::to_value(self).expect("all keys are strings");
@@ -187,7 +187,7 @@ impl Scenario {
 }
 
 impl TimelineEntry {
-    /// Returns the entry as one line of YAML.
+    /// Formats the entry as a single line of YAML.
     pub(crate) fn to_line(&self) -> String {
         let mut written = json!(self);
         if let Some(Json::Object(link)) = written.get_mut("link") {
@@ -198,7 +198,7 @@ impl TimelineEntry {
     }
 }
 
-/// Writes a value in one line, like the flow style of YAML.
+/// Formats a value on a single line, in YAML flow style.
 fn flow_style(value: &Json) -> String {
     match value {
         Json::String(text) => text.clone(),
@@ -237,11 +237,11 @@ fn is_empty(value: &Json) -> bool {
 }
 
 impl LoadedScenario {
-    /// Reads and checks a scenario.
+    /// Reads and validates a scenario file.
     ///
     /// # Errors
     ///
-    /// [`ScenarioError`] names the first mistake.
+    /// Returns a [`ScenarioError`] describing the first problem found.
     pub fn load(file: &Path) -> Result<Self, ScenarioError> {
         let text = read_text(file).map_err(|cause| ScenarioError::Read {
             file: file.to_owned(),
@@ -250,11 +250,12 @@ impl LoadedScenario {
         Self::parse(&text, file)
     }
 
-    /// Checks the text of a scenario. Errors name `file`.
+    /// Parses and validates a scenario from a string. `file` supplies the scenario's name and
+    /// appears in error messages.
     ///
     /// # Errors
     ///
-    /// As [`LoadedScenario::load`].
+    /// Returns the same errors as [`LoadedScenario::load`].
     pub fn parse(text: &str, file: &Path) -> Result<Self, ScenarioError> {
         let file = file.to_owned();
         let scenario = serde_saphyr::from_str(text).map_err(|error| explain(&error));
@@ -313,7 +314,7 @@ impl LoadedScenario {
         })
     }
 
-    /// Returns this scenario with a seed.
+    /// Pairs the scenario with a seed and plans the run.
     #[must_use]
     pub fn case(&self, seed: u64) -> ScenarioCase {
         let Self {
@@ -332,7 +333,7 @@ impl LoadedScenario {
     }
 }
 
-/// Returns the line of an error, and an explanation.
+/// Turns a YAML error into a line number and a readable message.
 fn explain(error: &YamlError) -> spec::validate::ScenarioLineError {
     let error = error.without_snippet();
     let line = error.location().map_or(1, |location| location.line());
@@ -363,7 +364,7 @@ fn explain(error: &YamlError) -> spec::validate::ScenarioLineError {
     (line, message)
 }
 
-/// Returns `; did you mean x?`, or the list of all choices.
+/// Returns `; did you mean x?` if there is a close match, and otherwise lists the choices.
 fn suggest(word: &str, choices: &[&str]) -> String {
     let distance = |choice: &&&str| strsim::osa_distance(word, choice);
     match choices.iter().min_by_key(distance) {
@@ -373,7 +374,7 @@ fn suggest(word: &str, choices: &[&str]) -> String {
     }
 }
 
-/// The JSON Schema of scenarios. A test writes it from the types.
+/// The JSON Schema for scenario files, generated from the types by a test.
 pub const SCHEMA: &str = include_str!("schema.json");
 
 #[cfg(test)]

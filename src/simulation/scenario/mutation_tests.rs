@@ -1,13 +1,13 @@
-//! Tests that the expectations of every shipped scenario fail for a known cause, and that they are
-//! satisfied with the same seed without this cause.
+//! Tests that every shipped scenario catches a known bug, and passes with the same seed once the
+//! bug is removed.
 //!
-//! The cause is a bug injected between the state machines and the network (see
-//! [`fault_injection`](crate::tests::fault_injection)), or a change of the scenario's settings,
-//! certificates or clocks. Invariants do not stop these runs, because they would fail before the
-//! expectations.
+//! A bug is either injected between the state machines and the network (see
+//! [`fault_injection`](crate::tests::fault_injection)) or made by changing the scenario's settings,
+//! certificates or clocks. Invariant violations are ignored in these runs, since they would
+//! otherwise stop the run before an expectation could fail.
 //!
-//! Slow scenarios are ignored here. `cargo test --release -p phalanx-simulation --lib
-//! mutation_tests -- --ignored` runs them.
+//! Slow scenarios are ignored by default. Run them with
+//! `cargo test --release -p phalanx-simulation --lib mutation_tests -- --ignored`.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -25,21 +25,20 @@ use crate::tests::fault_injection::{
 };
 use crate::{ClockChange, ClockSelection};
 
-/// The number of seeds with which a scenario may pass in spite of its fault before one fails.
+/// How many seeds to try before concluding that a scenario misses its bug.
 const SEEDS: u64 = 20;
-/// Scenarios whose fault shows only with a few seeds, and the seed to try first, which saves time.
+/// Seeds to try first, which saves time for scenarios that only catch their bug with a few seeds.
 const FIRST_SEEDS: [(&str, u64); 2] = [("firewall-rejects", 11), ("uniform-loss-10pct", 7)];
 
-/// The cause of the failure.
 #[derive(Clone, Copy, Debug)]
 enum InjectedBug {
-    /// Faults between the state machines and the network.
+    /// Hooks between the state machines and the network.
     Io(&'static [FaultHook]),
-    /// A change of the scenario's nodes or steps.
+    /// A change to the scenario's nodes or steps.
     Case(fn(&mut ScenarioCase)),
 }
 
-/// The fault that each scenario must notice.
+/// Each bug and the scenarios that must catch it.
 const MUTATIONS: &[(InjectedBug, &[&str])] = {
     use FaultHook::{Input, Output};
     use InjectedBug::{Case, Io};
@@ -284,9 +283,9 @@ const MUTATIONS: &[(InjectedBug, &[&str])] = {
     ]
 };
 
-// Changes of nodes or steps.
+// Changes to nodes or steps.
 
-/// Makes every node trust the CAs of all other nodes.
+/// Makes every node trust every other node's CA.
 fn trust_every_ca(case: &mut ScenarioCase) {
     let mut authorities = BTreeSet::new();
     change_certificates(case, |spec| {
@@ -302,25 +301,23 @@ fn trust_own_ca_only(case: &mut ScenarioCase) {
     change_certificates(case, |spec| spec.trusts.clear());
 }
 
-/// Makes a change of a wall clock also change the time of a running process.
+/// Makes wall clock changes affect a running process's timers too.
 fn couple_timers_to_wall_clock(case: &mut ScenarioCase) {
     for step in &mut case.plan.steps {
         if let FaultAction::Clock(_, clocks, change) = &mut step.action {
             *clocks = ClockSelection::Both;
             if let ClockChange::Back(_) = change {
-                // The time of a process never goes back, so it freezes instead.
+                // Process time can't go backwards, so freeze it instead.
                 *change = ClockChange::Freeze;
             }
         }
     }
 }
 
-/// Makes all certificates valid from the start of the run.
 fn make_certificates_valid_from_start(case: &mut ScenarioCase) {
     change_certificates(case, |spec| spec.from = Some(DurationSpec(Duration::ZERO)));
 }
 
-/// Gives all certificates the usual dates.
 fn use_default_validity(case: &mut ScenarioCase) {
     let usual = CertificateSpec::default();
     change_certificates(case, |spec| {
@@ -328,7 +325,7 @@ fn use_default_validity(case: &mut ScenarioCase) {
     });
 }
 
-/// Gives all nodes the default settings.
+/// Resets all nodes to the default settings.
 fn drop_settings(case: &mut ScenarioCase) {
     case.node_table
         .members_mut()
@@ -341,19 +338,19 @@ fn drop_tls(case: &mut ScenarioCase) {
         .for_each(|member| member.tls = false);
 }
 
-/// Starts nodes again with the settings that they had before.
+/// Makes nodes restart with their previous settings.
 fn keep_settings(case: &mut ScenarioCase) {
     let is_kept = |act: &FaultAction| !matches!(act, FaultAction::Configure(..));
     case.plan.steps.retain(|step| is_kept(&step.action));
 }
 
-/// Makes faults of the network last to the end.
+/// Makes network faults last for the rest of the run.
 fn keep_rules(case: &mut ScenarioCase) {
     let is_kept = |act: &FaultAction| !matches!(act, FaultAction::RemoveRule(_));
     case.plan.steps.retain(|step| is_kept(&step.action));
 }
 
-/// Ends the trust in previous certificates as soon as files change.
+/// Makes nodes stop trusting old certificates as soon as the files change.
 fn disable_trust_overlap(case: &mut ScenarioCase) {
     change_certificates(case, |spec| spec.overlap = DurationSpec(Duration::ZERO));
 }
@@ -386,8 +383,8 @@ fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../../simulations")
 }
 
-/// Returns the scenarios of a directory with this cost that pass in spite of their faults, or fail
-/// without them.
+/// Describes the scenarios in `directory` with the given cost that miss their bug or fail without
+/// it.
 fn mutation_errors(directory: &str, cost: ScenarioCost) -> Vec<String> {
     let prefix = format!("{directory}/");
     rows()

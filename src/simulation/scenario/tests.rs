@@ -12,7 +12,7 @@ use phalanx_test_support::seeds;
 
 const FILE: &str = "halves.yaml";
 
-/// A correct scenario, in which tests make mistakes.
+/// A valid scenario for tests to introduce errors into.
 const HALVES: &str = "\
 version: 1
 name: halves
@@ -111,7 +111,7 @@ fn failed_expectation_has_readable_message() {
     );
 }
 
-/// All expectations are satisfied, but the cluster has not recovered.
+/// The run fails if the cluster hasn't recovered, even when all expectations are met.
 #[test]
 fn scenario_checks_liveness_after_last_fault() {
     use FaultHook::{Input, Output};
@@ -137,13 +137,13 @@ fn scenario_checks_liveness_after_last_fault() {
     assert_eq!(run(&case, &mut SimRunner::new(&case)).failure, None);
 }
 
-/// Returns whether this is the first node, less than a second before the end of its scenario.
+/// Returns `true` for the first node once less than a second of the scenario remains.
 fn is_near_end(world: &SimWorld, node: NodeId) -> bool {
     let end = world.transcript.start() + Duration::from_millis(59_200);
     node == NodeId(0) && world.now() >= end
 }
 
-/// Makes a node assume that it is late, and then leaves it no time to recover.
+/// Convinces a node that it is running late, leaving it no time to recover.
 fn degrade_health_near_end(
     world: &mut SimWorld,
     node: NodeId,
@@ -171,7 +171,7 @@ fn drop_inputs_while_unhealthy(
     (awareness == 0 || !is_near_end(world, node)).then_some(input)
 }
 
-/// Each row has correct text from the scenario, the mistake that replaces it, and the error.
+/// Each row gives a snippet of the valid scenario, its invalid replacement and the expected error.
 const ERRORS: &[(&str, &str, &str)] = &[
     (
         "version: 1",
@@ -323,13 +323,13 @@ fn scenario_errors_name_line_and_remedy() {
 const SPLIT: &str = "at: 5s, partition: [n1..n2, rest], for: 20s";
 const TRUTH: &str = "within: 15s, of: split.end, views: truth";
 
-/// Returns the failure of a run with seed 1.
+/// Runs a scenario with seed 1 and returns its failure, if any.
 fn failure_of(text: &str) -> Option<ScenarioFailure> {
     let case = parse(text).unwrap().case(1);
     run(&case, &mut SimRunner::new(&case)).failure
 }
 
-/// Returns the failure of a run of 40 s with these keys, which checks only the invariants.
+/// Runs a 40 s scenario with the given keys, checking only the invariants.
 fn violation_of(keys: &str) -> Option<ScenarioFailure> {
     let (head, _) = HALVES.split_once("duration:").unwrap();
     failure_of(&format!(
@@ -337,7 +337,8 @@ fn violation_of(keys: &str) -> Option<ScenarioFailure> {
     ))
 }
 
-/// Neither end of the cut can validate the other, so each has only one member to probe.
+/// The nodes on either side of the cut can't reach each other, so each has only one member to
+/// probe.
 #[test]
 fn start_behind_cut_violates_no_invariant() {
     let keys = "\
@@ -346,15 +347,15 @@ timeline: [{at: 9s, cut: {a: n1, b: n3}, for: 20s}]";
     assert_eq!(violation_of(keys), None);
 }
 
-/// Each ack comes after the probe timeout.
+/// Every ack arrives after the probe timeout.
 #[test]
 fn distant_members_violate_no_invariant() {
     let keys = "nodes: {count: 9}\nnetwork: {default: {latency: 100ms}}";
     assert_eq!(violation_of(keys), None);
 }
 
-/// A fault that affects no node is a mistake of the author, and so is an expectation that is never
-/// evaluated.
+/// A fault that affects no nodes is an authoring mistake, as is an expectation that is never
+/// checked.
 #[test]
 fn scenario_fails_if_fault_or_expectation_has_no_effect() {
     for wrong in [
@@ -382,7 +383,7 @@ fn scenario_fails_if_fault_or_expectation_has_no_effect() {
     }
 }
 
-/// All nodes are gone, so no node can contradict a predicate.
+/// With every node down, a predicate must not pass just because nothing contradicts it.
 #[test]
 fn scenario_expectation_fails_when_all_nodes_are_down() {
     let text = HALVES.replace(SPLIT, "at: 5s, crash: all");
@@ -421,7 +422,7 @@ fn scenario_nodes_enforce_peer_identity_config() {
     }
 }
 
-/// There are four faults. Only one of them matters to an expectation that cannot hold.
+/// Four faults, only one of which is needed to make an expectation fail.
 const STORM: &str = "\
 version: 1
 name: storm
@@ -446,7 +447,7 @@ expect:
 #[test]
 fn shrink_minimizes_failing_scenario() {
     let loaded = LoadedScenario::parse(STORM, Path::new("storm.yaml")).unwrap();
-    // With this seed, no random fault kills the member too.
+    // With this seed, none of the random faults also kills the member.
     let case = loaded.case(1);
     let run_once = |case: &ScenarioCase| run(case, &mut SimRunner::new(case));
     let failure = run_once(&case).failure.unwrap();
@@ -490,7 +491,7 @@ fn shrink_minimizes_invariant_violation() {
     );
     assert!(scenario.expect.eventually.is_empty() && scenario.expect.only_invariants);
 
-    // A person may end the search. The smallest scenario so far is then the result.
+    // If the user cancels the search, the result is the smallest scenario found so far.
     let mut left = 3;
     let mut cancelling = |case: &ScenarioCase| {
         left -= 1;
@@ -500,7 +501,7 @@ fn shrink_minimizes_invariant_violation() {
     assert_eq!((shrunk.runs, left), (3, -1));
 }
 
-/// With every seed, all faults of chaos end in time, and none lasts longer than it may.
+/// Whatever the seed, chaos faults end on time and stay within the concurrency limit.
 #[test]
 fn random_faults_respect_end_time_and_concurrency_limit() {
     let text = HALVES.replace(SPLIT, "at: 5s, chaos: {mean_gap: 1s, until: 30s}");
@@ -523,7 +524,6 @@ fn random_faults_respect_end_time_and_concurrency_limit() {
     }
 }
 
-/// The page draws the rules of the network by itself.
 #[test]
 fn no_false_positives_covers_restarted_nodes() {
     let text = "\

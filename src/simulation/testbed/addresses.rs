@@ -1,8 +1,8 @@
-//! [`AddressTable`]: the addresses of the hosts, the routes between them, and the DNS.
+//! Simulated IP addressing, routing and DNS.
 //!
-//! Addresses with the same first byte are in one network, and no router connects two networks. A
-//! host sends from its first address in the network of the target. If it has none there, it uses
-//! its default route, which leaves from its last address, and the packet is lost.
+//! Addresses with the same first byte belong to the same network, and nothing is routed between
+//! networks. A host sends from its first address in the target's network. If it has no address
+//! there, the packet takes the default route, leaving from the host's last address, and is lost.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -10,22 +10,22 @@ use std::time::Duration;
 
 use crate::model::nodes::NodeId;
 
-/// The name of the DNS record that overrides all others.
+/// A DNS record with this name overrides all other records.
 const WILDCARD: &str = "*";
 
 #[derive(Debug, Default)]
 pub(super) struct AddressTable {
-    /// The present addresses of each host, in ascending order.
+    /// Each host's current addresses, in ascending order.
     hosts: Vec<Vec<IpAddr>>,
-    /// The addresses that a router forwards to a host. The flag is true if that also works from the
-    /// host itself (hairpin NAT).
+    /// Addresses that a router forwards to a host, and whether the host can reach itself that way
+    /// (hairpin NAT).
     forwards: BTreeMap<IpAddr, (NodeId, bool)>,
-    /// The hosts that have lost the route into their first network. They keep their addresses and
+    /// Hosts that have lost the route to their first network. They keep their addresses and can
     /// still receive datagrams.
     unrouted: BTreeSet<NodeId>,
-    /// The answers that replace the true ones. An empty one stands for an unknown name.
+    /// DNS overrides. An empty list makes the name fail to resolve.
     records: BTreeMap<String, Vec<IpAddr>>,
-    /// How long lookups take, for the names that are slow to resolve.
+    /// Lookup delays for names that resolve slowly.
     pub(super) lookup_delays: BTreeMap<String, Duration>,
 }
 
@@ -46,7 +46,7 @@ impl AddressTable {
         !self.unrouted.contains(&node)
     }
 
-    /// Returns the address from which a host sends to `target`.
+    /// Returns the source address that `node` uses to reach `target`.
     pub(super) fn source(&self, node: NodeId, target: IpAddr) -> Option<IpAddr> {
         if self.is_local(node, target) {
             return Some(target);
@@ -61,7 +61,7 @@ impl AddressTable {
         }
     }
 
-    /// Returns the host that gets the packets that `node` sends from `source` to `target`.
+    /// Returns which host receives a packet that `node` sends from `source` to `target`.
     pub(super) fn recipient(&self, node: NodeId, source: IpAddr, target: IpAddr) -> Option<NodeId> {
         if self.is_local(node, target) {
             return Some(node);
@@ -77,7 +77,7 @@ impl AddressTable {
         hosts.find_map(|(host, ips)| ips.contains(&target).then_some(host))
     }
 
-    /// Returns the answer that replaces the true one for a name, if there is one.
+    /// Returns the DNS override for `name`, if any.
     pub(super) fn record(&self, name: &str) -> Option<&[IpAddr]> {
         let record = self
             .records
@@ -95,10 +95,10 @@ fn is_same_network(one: IpAddr, other: IpAddr) -> bool {
     }
 }
 
-/// Faults of addresses and of DNS. Each creates the host of a member that is new.
+/// Address and DNS faults. Naming an unknown member creates its host.
 #[cfg(test)]
 impl super::Testbed {
-    /// Gives a host another address, or returns one to it. Stalled connections resume.
+    /// Adds or restores an address on a host, resuming any stalled connections.
     pub(crate) fn add_address(&self, id: &str, ip: IpAddr) {
         let node = self.host(id);
         let mut net = self.network.lock();
@@ -109,7 +109,7 @@ impl super::Testbed {
         net.resume_connections(crate::model::tcp::RetransmitMode::AfterBackoff);
     }
 
-    /// Takes an address from a host. The connections that use it stall.
+    /// Removes an address from a host, stalling the connections that use it.
     pub(crate) fn remove_address(&self, id: &str, ip: IpAddr) {
         let node = self.host(id);
         let mut net = self.network.lock();
@@ -117,8 +117,8 @@ impl super::Testbed {
         net.record_host_event(node, &format!("loses the address {ip}"));
     }
 
-    /// Removes a host's route into its first network, leaving only the default route into a second
-    /// one, if any. Its connections stall.
+    /// Removes a host's route to its first network, which stalls its connections. If the host is on
+    /// a second network, it keeps the default route there.
     pub(crate) fn remove_route(&self, id: &str) {
         let node = self.host(id);
         let mut net = self.network.lock();
@@ -135,7 +135,7 @@ impl super::Testbed {
         net.resume_connections(crate::model::tcp::RetransmitMode::AfterBackoff);
     }
 
-    /// Forwards all ports of an address to a host, instead of the address that it had before.
+    /// Forwards all ports on `ip` to a host, replacing any previous forwarding to that host.
     pub(crate) fn forward(&self, ip: IpAddr, id: &str, has_hairpin: bool) {
         let node = self.host(id);
         let mut net = self.network.lock();
@@ -144,8 +144,9 @@ impl super::Testbed {
         net.record_host_event(node, &format!("is behind {ip}"));
     }
 
-    /// Sets the DNS answer for a name, or for all names with `*`. Without addresses, the name is
-    /// unknown. `None` restores the true answer.
+    /// Overrides the DNS answer for `name`, or for every name if it is `*`.
+    ///
+    /// An empty list makes the name fail to resolve, and `None` removes the override.
     pub(crate) fn set_dns(&self, name: &str, answer: Option<&[IpAddr]>) {
         match answer {
             Some(ips) => tracing::info!("DNS answers {ips:?} for {name}"),
@@ -158,13 +159,13 @@ impl super::Testbed {
         };
     }
 
-    /// Makes every lookup of a name take this long.
+    /// Delays every lookup of `name`.
     pub(crate) fn delay_dns(&self, name: &str, delay: Duration) {
         let delays = &mut self.network.lock().addresses.lookup_delays;
         delays.insert(name.to_owned(), delay);
     }
 
-    /// Returns whether the packets of one member to an address lead to another member.
+    /// Returns whether packets that `from` sends to `ip` would reach `to`.
     pub(crate) fn leads_to(&self, from: &str, ip: IpAddr, to: &str) -> bool {
         let (from, to) = (self.id_of(from), self.id_of(to));
         let route = self.network.lock().route(from, ip);

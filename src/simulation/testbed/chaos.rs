@@ -1,7 +1,7 @@
-//! [`Chaos`]: runs a program on several members under random faults.
+//! Chaos tests, which run a program on several members while injecting random faults.
 //!
-//! The faults are the timeline of a scenario. So they are drawn, written, checked and expanded
-//! into steps as in scenarios.
+//! The faults are represented as a scenario timeline, so the scenario code takes care of
+//! generating, printing and validating them and of expanding them into steps.
 
 use std::collections::BTreeMap;
 use std::error::Error;
@@ -25,28 +25,28 @@ use crate::scenario::{
 };
 use phalanx_node::NodeBuilder;
 
-/// The timer slack of a chaos test. It is small compared with every timeout of a node.
+/// Timer slack for chaos tests, chosen to be well below any node timeout.
 const TIMER_SLACK: Duration = Duration::from_millis(10);
-/// The timeout of the leave in a graceful restart. The daemon has the same after SIGTERM.
+/// The leave timeout for graceful restarts. This matches what the daemon uses on SIGTERM.
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(5);
-/// The most attempts to draw at least one fault.
+/// How many times to try generating a non-empty list of faults.
 const DRAWS_MAX: usize = 1_000;
 
-/// The handle that the program of each member's current process has returned, or will return.
+/// Futures that resolve to the handle returned by each member's current program.
 type ProgramHandles<T> = BTreeMap<NodeId, BoxFuture<'static, Result<T, JoinError>>>;
 
-/// A chaos test: a program runs on several members, and the seed draws their faults.
-/// [`Testbed::chaos`] creates it.
+/// A test that runs a program on several members while injecting random faults.
 ///
-/// The faults are those of `chaos` in a scenario:
+/// Created by [`Testbed::chaos`]. The seed picks the faults, from the same set that `chaos` uses in
+/// scenarios:
 ///
-/// * partitions, isolated members, and single links that are cut in one direction or in both,
-/// * a firewall that rejects everything between two members, or forgets connections,
-/// * loss of up to 50 %, and latency of up to 500 ms,
-/// * crashes with restarts, graceful restarts, and pauses.
+/// * partitions, isolated members, and individual links cut in one or both directions
+/// * firewalls that reject all traffic between two members or forget established connections
+/// * up to 50 % packet loss and up to 500 ms of latency
+/// * crashes followed by a restart, graceful restarts, and pauses
 ///
-/// Each lasts at most 15 s. If a seed fails, [`for_each_seed`](super::for_each_seed) shrinks its
-/// faults.
+/// No fault lasts longer than 15 s. When a seed fails, [`for_each_seed`](super::for_each_seed)
+/// shrinks the list to the faults needed to reproduce the failure.
 ///
 /// # Examples
 ///
@@ -74,12 +74,13 @@ pub struct Chaos {
 }
 
 impl Testbed {
-    /// Prepares a chaos test with the members `n1`, `n2` and so on. This sets the
-    /// [timer slack](Testbed::set_timer_slack) to 10 ms.
+    /// Creates a chaos test whose members are named `n1`, `n2` and so on.
+    ///
+    /// This also sets the [timer slack](Testbed::set_timer_slack) to 10 ms.
     ///
     /// # Panics
     ///
-    /// If `members` is less than 2.
+    /// Panics if `members` is less than 2.
     #[track_caller]
     pub fn chaos(&self, members: u32) -> Chaos {
         assert!(members >= 2, "a chaos test needs at least 2 members");
@@ -95,7 +96,7 @@ impl Testbed {
         }
     }
 
-    /// Returns the faults of the chaos test, one line each.
+    /// Returns the chaos test's faults, one per line.
     #[cfg(test)]
     pub(crate) fn chaos_faults(&self) -> Vec<String> {
         self.chaos_plan
@@ -105,14 +106,13 @@ impl Testbed {
             .collect()
     }
 
-    /// Returns the steps of the faults of the chaos test.
     #[cfg(test)]
     pub(crate) fn chaos_steps(&self) -> Vec<crate::scenario::PlanStep> {
         let plan = self.chaos_plan.lock();
         plan.iter().flat_map(|plan| plan.steps.clone()).collect()
     }
 
-    /// Returns the time at which the last fault of the chaos test ends.
+    /// Returns when the chaos test's last fault ends.
     #[cfg(test)]
     pub(crate) fn chaos_healed_at(&self) -> Duration {
         let plan = self.chaos_plan.lock();
@@ -122,35 +122,37 @@ impl Testbed {
 }
 
 impl Chaos {
-    /// Sets the virtual time during which there are faults. The default is 30 s.
+    /// Sets how long faults are injected for, in virtual time. Defaults to 30 s.
     pub const fn duration(mut self, duration: Duration) -> Self {
         self.duration = duration;
         self
     }
 
-    /// Sets the average time from the start of one fault to the start of the next. The default is
-    /// 3 s, and the minimum is 1 ms.
+    /// Sets the average interval at which new faults start. Defaults to 3 s, with a minimum of
+    /// 1 ms.
     pub fn mean_gap(mut self, gap: Duration) -> Self {
         self.mean_gap = gap.max(Duration::from_millis(1));
         self
     }
 
-    /// Sets the most faults at the same time. The default is 2.
+    /// Sets the maximum number of concurrent faults. Defaults to 2.
     pub const fn max_at_once(mut self, faults: u32) -> Self {
         self.max_at_once = faults;
         self
     }
 
-    /// Sets the faults to draw from.
+    /// Sets which kinds of fault can be generated.
     #[cfg(test)]
     pub(crate) fn mix(mut self, mix: FaultMix) -> Self {
         self.mix = mix;
         self
     }
 
-    /// Replaces the random faults by those that a failure has printed. The text is the timeline of
-    /// a scenario, with one fault on each line or all in one list. Times count from the start of
-    /// the run. The environment variable `PHALANX_FAULTS` does the same, and takes precedence.
+    /// Replays the faults printed by a failed run instead of generating random ones.
+    ///
+    /// `faults` uses the scenario timeline syntax, either with one fault per line or as a single
+    /// list. Times are relative to the start of the run. The `PHALANX_FAULTS` environment variable
+    /// has the same effect and takes precedence.
     ///
     /// # Examples
     ///
@@ -168,26 +170,26 @@ impl Chaos {
         self
     }
 
-    /// Runs a program on each member under faults, and returns after all faults have ended.
+    /// Runs `program` on every member and injects faults, returning once they have all ended.
     ///
-    /// `program` gets the id of a member and the builder of its node. It is called for each member,
-    /// and again for each restart. Its future runs in the member's process. The future starts the
-    /// node, gives longer work to `tokio::spawn`, and returns a handle for the test. The faults
-    /// begin at the next full second after all first futures have returned.
+    /// `program` is called with a member's id and node builder each time that member starts or
+    /// restarts. The future it returns runs in the member's process, and should start the node,
+    /// move any long-running work to `tokio::spawn`, and return a handle for the test to use. Once
+    /// every member has returned its first handle, faults begin at the next whole second.
     ///
-    /// A graceful restart calls [`Node::leave`](phalanx_node::Node::leave) with a timeout of 5 s,
-    /// and then ends the process. Until then, the program's tasks keep running, and their calls can
-    /// fail because the node stops. If the program has its own steps for a shutdown, use
-    /// [`Chaos::run_with_shutdown`].
+    /// A graceful restart calls [`Node::leave`](phalanx_node::Node::leave) with a 5 s timeout and
+    /// then terminates the process. The program's tasks keep running in the meantime, so their
+    /// calls may fail as the node stops. If your program has its own shutdown sequence, use
+    /// [`Chaos::run_with_shutdown`] instead.
     ///
-    /// The result has the handle from each member's current process, in the order of the ids. The
-    /// processes keep running, and their nodes may still need some seconds to find each other.
+    /// Returns each member's latest handle, ordered by id. The processes are left running, and
+    /// their nodes may need a few more seconds to reconnect.
     ///
     /// # Errors
     ///
-    /// If the testbed already has other members, if the settings allow no fault, or if the text of
-    /// [`Chaos::replay`] is invalid or has a fault that never ends. An error of `program` fails the
-    /// run immediately.
+    /// Returns an error if the testbed already has other members, if the settings leave no room for
+    /// any fault, or if the input to [`Chaos::replay`] is invalid or contains a fault that never
+    /// ends. If `program` returns an error, the run fails immediately.
     pub async fn run<T, F>(
         self,
         program: impl Fn(String, NodeBuilder) -> F,
@@ -204,23 +206,23 @@ impl Chaos {
                 if let Some(leave) = leave {
                     leave.await;
                 }
-                // The handle may own handlers, which must serve until the node has left.
+                // The handle may own handlers, which must keep serving until the node has left.
                 drop(handle);
             }
         };
         self.run_with_shutdown(program, leave).await
     }
 
-    /// Like [`Chaos::run`], but a graceful restart calls `shutdown` instead of `leave`. It stands
-    /// for the program's reaction to SIGTERM, so it should end with `leave`.
+    /// Like [`Chaos::run`], but graceful restarts call `shutdown` instead of `leave`.
     ///
-    /// `shutdown` runs in the member's process, as soon as the program has returned its handle. The
-    /// process ends when `shutdown` returns. With both methods, the process is killed if the
-    /// member's next start is due earlier.
+    /// `shutdown` plays the role of your program's SIGTERM handler and should finish by calling
+    /// `leave`. It runs in the member's process as soon as the program's handle is available, and
+    /// the process exits when it returns. As with `run`, the process is killed if it is still
+    /// shutting down when the member is due to start again.
     ///
     /// # Errors
     ///
-    /// As [`Chaos::run`].
+    /// Returns the same errors as [`Chaos::run`].
     ///
     /// # Examples
     ///
@@ -231,7 +233,7 @@ impl Chaos {
     /// let program = |_, node: phalanx::NodeBuilder| async { Ok(node.start().await?) };
     /// let shutdown = move |node: phalanx::Node| async move {
     ///     node.drain(timeout).await;
-    ///     // Hand the member's data over here.
+    ///     // Hand off the member's data here.
     ///     node.leave(timeout).await;
     /// };
     /// network.chaos(3).run_with_shutdown(program, shutdown).await?;
@@ -249,7 +251,7 @@ impl Chaos {
         G: Future<Output = ()> + Send + 'static,
     {
         let testbed = &self.testbed;
-        // All hosts exist before the first start, so that each node has all others as contacts.
+        // Create all hosts up front so that every node gets all the others as contact points.
         for node in NodeId::first(self.members) {
             if testbed.host(&name(node)) != node {
                 return Err("start the chaos test before adding other members".into());
@@ -267,7 +269,8 @@ impl Chaos {
                     Ok(handle) => return handle,
                     Err(error) => format!("the program returned an error: {error}"),
                 };
-                // A panic here would give all errors one location, and shrinking would mix them up.
+                // Don't panic here: every error would share one location, and shrinking couldn't
+                // tell them apart.
                 let run = FirstFailure::current().expect("processes only exist during a run");
                 run.record(Failure::new(error));
                 pending().await
@@ -290,7 +293,7 @@ impl Chaos {
         Ok(returned)
     }
 
-    /// Returns the steps of the faults, which are drawn or replayed.
+    /// Builds the plan from the replayed faults, or else from random ones.
     fn plan(&self, begin: Duration) -> Result<RunPlan, TestError> {
         let seed = self.testbed.network.lock().transcript.seed();
         let replay = self.testbed.replay.clone().or_else(|| self.replay.clone());
@@ -332,7 +335,7 @@ impl Chaos {
         Ok(plan)
     }
 
-    /// Draws the faults, one line each. It leaves out those that would have no effect.
+    /// Generates random faults, one per line, skipping any that would have no effect.
     fn draw(&self, begin: Duration, rng: &mut SimRng) -> Vec<String> {
         let spec = ChaosSpec {
             mean_gap: DurationSpec(self.mean_gap),
@@ -342,7 +345,7 @@ impl Chaos {
         let nodes: Vec<_> = NodeId::first(self.members).collect();
         let mut faults: Vec<TimelineEntry> = Vec::new();
         for mut fault in spec.entries(begin, &nodes, &self.mix, rng) {
-            // The clocks of the testbed count whole milliseconds.
+            // Testbed clocks have millisecond resolution.
             for DurationSpec(time) in fault.when.at.iter_mut().chain(&mut fault.when.lasts) {
                 *time = Duration::new(time.as_secs(), time.subsec_millis() * 1_000_000);
             }
@@ -359,7 +362,7 @@ impl Chaos {
         faults.iter().map(TimelineEntry::to_line).collect()
     }
 
-    /// Executes each step at its time, and replaces the handles of members that restart.
+    /// Runs each step when it is due, updating `handles` as members restart.
     async fn execute<T: Send + 'static, G: Future<Output = ()> + Send + 'static>(
         &self,
         plan: RunPlan,
@@ -383,7 +386,7 @@ impl Chaos {
                 }
                 FaultAction::RemoveRule(number) => testbed.remove_rule(rules[&number]),
                 FaultAction::Blackhole(nodes) => {
-                    // Nobody can know in advance whether the member has a connection now.
+                    // The member may have no connections right now, which the plan can't predict.
                     for node in nodes {
                         testbed.network.lock().blackhole(node);
                     }
@@ -415,7 +418,8 @@ impl Chaos {
         Ok(())
     }
 
-    /// Runs `shutdown` in the process of a member. The returned task then ends the process.
+    /// Runs `shutdown` in the member's process and returns a task that terminates the process
+    /// afterwards.
     fn exit_after<T: Send + 'static, G: Future<Output = ()> + Send + 'static>(
         &self,
         node: NodeId,
@@ -436,12 +440,12 @@ impl Chaos {
     }
 }
 
-/// Returns the id of a member, as in scenarios.
+/// Returns the member id that a scenario would use for `node`.
 fn name(node: NodeId) -> String {
     format!("n{}", node.index() + 1)
 }
 
-/// Returns the member whose process a fault needs.
+/// Returns the member that must be running for this fault to apply, if any.
 fn process_of(fault: &TimelineEntry) -> Option<String> {
     match &fault.what {
         FaultSpec::Blackhole(nodes)
@@ -453,13 +457,13 @@ fn process_of(fault: &TimelineEntry) -> Option<String> {
     }
 }
 
-/// Returns the faults of a plan, one line each.
+/// Formats a plan's faults, one per line.
 pub(super) fn fault_lines(plan: &RunPlan) -> Vec<String> {
     let faults = plan.faults.iter();
     faults.map(|(_, fault)| fault.to_line()).collect()
 }
 
-/// Joins faults into the text that [`Chaos::replay`] reads.
+/// Joins faults into a list that [`Chaos::replay`] accepts.
 pub(super) fn fault_list(faults: &[String]) -> String {
     format!("[{}]", faults.join(", "))
 }

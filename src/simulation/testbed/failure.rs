@@ -1,8 +1,9 @@
-//! [`FirstFailure`]: the first failure of a run, including a panic in any of its tasks.
+//! Captures the first failure in a run, including panics in background tasks.
 //!
-//! Tokio and the node catch the panics of tasks and handlers, so only a panic hook sees them all.
-//! The hook is global, but it reports only to the run that owns the panicking thread. It then calls
-//! the previous hook. If the program replaces the hook, the next run installs it again.
+//! Tokio and the node both catch panics in tasks and handlers, so a panic hook is the only way to
+//! see them all. The hook is global, but it reports each panic only to the run that owns the
+//! panicking thread, and it chains to the previous hook. If the program replaces the hook, the next
+//! run reinstalls it.
 
 use std::any::Any;
 use std::cell::RefCell;
@@ -20,13 +21,13 @@ thread_local! {
     static CURRENT: RefCell<Option<Arc<FirstFailure>>> = const { RefCell::new(None) };
 }
 
-/// The reason why a run has failed.
+/// Why a run failed.
 #[derive(Clone, Debug)]
 pub(super) struct Failure {
     pub(super) message: String,
-    /// The source location of a panic.
+    /// The source location, if the failure was a panic.
     pub(super) location: Option<String>,
-    /// The process that has failed, or `None` for the test itself.
+    /// The failing process, or `None` if the test itself failed.
     pub(super) node: Option<NodeId>,
 }
 
@@ -45,8 +46,10 @@ impl Failure {
         Self::new(text.unwrap_or("a task panicked"))
     }
 
-    /// Returns a text that is equal for two runs that fail in the same way. It has no numbers from
-    /// the message, because those are times, counts and members that change with the faults.
+    /// Returns a key for checking whether two runs failed the same way.
+    ///
+    /// Numbers are stripped from the message because times, counts and member ids vary with the
+    /// faults.
     pub(super) fn kind(&self) -> String {
         let first_line = self.message.lines().next().unwrap_or_default();
         let without_numbers = || first_line.replace(char::is_numeric, "");
@@ -54,18 +57,18 @@ impl Failure {
     }
 }
 
-/// The first failure of a run.
 #[derive(Debug, Default)]
 pub(super) struct FirstFailure {
     failure: OnceLock<Failure>,
     has_failed: Notify,
-    /// True if panics are not printed, because the run only repeats a known failure.
+    /// Suppresses panic messages when rerunning a known failure.
     is_quiet: bool,
-    /// Alive as long as the panic hook exists.
+    /// Stays alive for as long as our panic hook is installed.
     hook: Weak<()>,
 }
 
-/// Installs the panic hook unless it exists. The result is alive until the hook is replaced.
+/// Installs the panic hook if needed, returning a reference that stays alive until the hook is
+/// replaced.
 fn install_hook() -> Weak<()> {
     static INSTALLED: Mutex<Weak<()>> = Mutex::new(Weak::new());
     let mut installed = INSTALLED.lock();
@@ -96,12 +99,12 @@ impl FirstFailure {
         })
     }
 
-    /// Returns the receiver of this thread's panics.
+    /// Returns where this thread's panics are recorded.
     pub(super) fn current() -> Option<Arc<Self>> {
         CURRENT.try_with(|run| run.borrow().clone()).ok()?
     }
 
-    /// Sets the receiver of this thread's panics.
+    /// Sets where this thread's panics are recorded.
     pub(super) fn set_current(run: Option<Arc<Self>>) {
         CURRENT.set(run);
     }
@@ -113,13 +116,14 @@ impl FirstFailure {
         });
     }
 
-    /// Records a failure, unless there is an earlier one.
+    /// Records a failure unless one has already been recorded.
     pub(super) fn record(&self, failure: Failure) {
         self.failure.get_or_init(|| failure);
         self.has_failed.notify_one();
     }
 
-    /// Returns the failure. A run without the panic hook has failed, because it may have missed one.
+    /// Returns the failure, if any. Losing the panic hook counts as a failure, since a panic could
+    /// have gone unnoticed.
     pub(super) fn get(&self) -> Option<Failure> {
         if self.hook.strong_count() == 0 {
             self.record(Failure::new(
@@ -130,7 +134,7 @@ impl FirstFailure {
         self.failure.get().cloned()
     }
 
-    /// Waits until there is a failure.
+    /// Waits until a failure is recorded.
     pub(super) async fn wait(&self) {
         self.has_failed.notified().await;
     }

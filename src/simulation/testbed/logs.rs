@@ -1,4 +1,4 @@
-//! [`RunSubscriber`]: receives the log lines of a run, and knows which calls are waiting.
+//! Captures a run's log output and tracks which calls are still waiting.
 
 use std::collections::BTreeMap;
 use std::fmt::{self, Write as _};
@@ -14,15 +14,17 @@ use super::processes::current_process;
 use super::sockets::SharedNet;
 use crate::model::nodes::NodeId;
 
-/// The subscriber of a run's thread. It writes log lines into the transcript, and passes them on
-/// with their virtual time and member.
+/// The `tracing` subscriber installed during a run.
+///
+/// It records log lines in the transcript and forwards them, prefixed with the virtual time and
+/// member id.
 pub(super) struct RunSubscriber {
     network: SharedNet,
-    /// The subscriber that the thread had before.
+    /// The thread's previous subscriber.
     outer: Dispatch,
-    /// True if no line is passed on, because the run only repeats a known failure.
+    /// Disables forwarding when rerunning a known failure.
     is_quiet: bool,
-    /// The open spans `wait` of nodes, by their ids.
+    /// The nodes' open `wait` spans, keyed by span id.
     waits: Mutex<BTreeMap<u64, (Option<NodeId>, String)>>,
     next_id: AtomicU64,
 }
@@ -38,14 +40,14 @@ impl RunSubscriber {
         }
     }
 
-    /// Returns the calls that wait for a node, each with its process.
+    /// Returns the calls currently waiting on a node, along with the calling process.
     pub(super) fn waits(&self) -> Vec<(Option<NodeId>, String)> {
         self.waits.lock().values().cloned().collect()
     }
 }
 
-/// Returns whether a line always belongs into the transcript. The nodes' lines below the level warn
-/// only repeat their events.
+/// Returns whether a line should always be recorded in the transcript. Node logs below `WARN` are
+/// left out because they duplicate events.
 fn is_recorded(metadata: &Metadata<'_>) -> bool {
     let is_of_node = metadata.target().starts_with("phalanx_node");
     *metadata.level() <= if is_of_node { Level::WARN } else { Level::INFO }
@@ -53,7 +55,7 @@ fn is_recorded(metadata: &Metadata<'_>) -> bool {
 
 impl Subscriber for RunSubscriber {
     fn register_callsite(&self, metadata: &'static Metadata<'static>) -> Interest {
-        // Tracing still calls `enabled` if the outer subscriber has an interest.
+        // Even with `never`, tracing calls `enabled` if the outer subscriber is interested.
         if metadata.is_span() || is_recorded(metadata) {
             Interest::sometimes()
         } else {
@@ -83,7 +85,7 @@ impl Subscriber for RunSubscriber {
         let name = node.map_or("test", |node| transcript.name_of(node));
         let line = format!("{secs:.3}s {name}: {}", text.0);
         drop(net);
-        // The new event has the old metadata, so that filters by target and level still work.
+        // Reuse the original metadata so that target and level filters still work.
         if let Some(field) = metadata.fields().iter().next()
             && !self.is_quiet
             && self.outer.enabled(metadata)
@@ -116,7 +118,7 @@ impl Subscriber for RunSubscriber {
     fn exit(&self, _: &Id) {}
 }
 
-/// The fields of an event or a span, as `message key=value`.
+/// Formats event or span fields as `message key=value`.
 #[derive(Default)]
 struct FieldText(String);
 

@@ -1,21 +1,20 @@
-//! [`Testbed`]: runs nodes and async programs as in production, on a simulated network in virtual
-//! time.
+//! Runs real nodes and async programs on a simulated network in virtual time.
 //!
-//! The nodes use TLS with certificates that the testbed issues. Only their
-//! [`NodeRuntime`](phalanx_node::runtime::traits::NodeRuntime) differs from production.
+//! Nodes use TLS with certificates issued by the testbed. The only difference from production is
+//! their [`NodeRuntime`](phalanx_node::runtime::traits::NodeRuntime).
 //!
 //! | module | owns |
 //! |---|---|
-//! | `net` | `SimNet`: the hosts, and the packets in flight between them |
-//! | `addresses` | `AddressTable`: the addresses of the hosts, their routes, and the DNS |
-//! | `sockets` | `SimRuntime`: the network, clocks and threads that a node gets from its host |
-//! | `run` | [`for_each_seed`], the time of all programs, and shrinking |
-//! | `processes` | `TestbedProcesses`: the programs that can be killed and paused |
-//! | `chaos` | [`Chaos`]: random faults, and the restarts of programs |
-//! | `nodes` | `RunningNodes`: the view and the quorum status of each node |
-//! | `logs` | `RunSubscriber`: log lines in virtual time, and the calls that are waiting |
-//! | `failure` | `FirstFailure`: the panic hook, and the first failure of a run |
-//! | `summary` | `FailedRun`: the text and the report page of a failure |
+//! | `net` | `SimNet`: hosts and in-flight packets |
+//! | `addresses` | `AddressTable`: addresses, routes and DNS |
+//! | `sockets` | `SimRuntime`: the network, clocks and threads that a host provides to its node |
+//! | `run` | [`for_each_seed`], advancing time for all programs, and shrinking |
+//! | `processes` | `TestbedProcesses`: programs that can be killed and paused |
+//! | `chaos` | [`Chaos`]: random faults and program restarts |
+//! | `nodes` | `RunningNodes`: each node's view and quorum status |
+//! | `logs` | `RunSubscriber`: logging in virtual time, and tracking of waiting calls |
+//! | `failure` | `FirstFailure`: the panic hook and a run's first failure |
+//! | `summary` | `FailedRun`: the failure message and HTML report |
 
 mod addresses;
 mod chaos;
@@ -51,15 +50,16 @@ use phalanx_trust::{InlinePem, SystemRoots, TlsConfig};
 use processes::TestbedProcesses;
 use sockets::{SharedNet, SimRuntime};
 
-/// The default limit of a run, in virtual time.
+/// The default time limit for a run, in virtual time.
 const TIME_LIMIT: Duration = Duration::from_secs(600);
 
-/// A simulated network for unchanged nodes and programs. [`for_each_seed`] makes a new one for each
-/// run of a test. Clones are the same network.
+/// A simulated network that runs unmodified nodes and programs.
 ///
-/// Members are always named by their ids, as any value that prints as the id. A method panics if no
-/// member has the given id, and lists the members that exist. A fault that would have no effect
-/// panics too, because the test would otherwise pass without having tested anything.
+/// [`for_each_seed`] creates a fresh testbed for each run. Clones refer to the same network.
+///
+/// Methods identify members by id, and accept any value that displays as the id. Passing an unknown
+/// id panics with a list of the known members. Injecting a fault that would have no effect also
+/// panics, so that a test can't pass without testing anything.
 ///
 /// # Examples
 ///
@@ -82,11 +82,11 @@ pub struct Testbed {
     processes: Arc<TestbedProcesses>,
     random: Arc<Mutex<SimRng>>,
     time_limit: watch::Sender<Duration>,
-    /// The faults that replace those of a chaos test.
+    /// Faults for a chaos test to replay instead of its own.
     replay: Option<String>,
-    /// The plan of the chaos test, once its faults have begun.
+    /// The chaos test's plan, set once fault injection begins.
     chaos_plan: Arc<Mutex<Option<RunPlan>>>,
-    /// The members whose program the chaos test has started, and which has not returned its handle.
+    /// Members whose chaos test program has started but hasn't yet returned its handle.
     starting: Arc<Mutex<BTreeSet<NodeId>>>,
 }
 
@@ -104,19 +104,20 @@ impl Testbed {
         }
     }
 
-    /// Returns the host of a member. Creates it if the member is new.
+    /// Returns a member's host, creating it on first use.
     fn host(&self, id: &str) -> NodeId {
         let id = MemberId::new(id).expect("invalid member id");
         self.network.lock().host(&id)
     }
 
-    /// Returns the builder of a member with TLS and the settings of production. It joins through
-    /// all members that the testbed already knows. You can change the builder before you start the
-    /// member.
+    /// Returns a node builder for the given member.
+    ///
+    /// The builder uses TLS and production settings, with every member already known to the testbed
+    /// as a contact point. You can customise it further before starting the node.
     ///
     /// # Panics
     ///
-    /// If `id` is not a member id.
+    /// Panics if `id` is not a valid member id.
     ///
     /// # Examples
     ///
@@ -155,16 +156,17 @@ impl Testbed {
             })
     }
 
-    /// Runs a program in a process of its own, which can be killed and paused. Further programs of
-    /// the same member run in the same process. If the process is killed, the handle reports that
-    /// the program was cancelled.
+    /// Runs a program in the member's simulated process, so that it can be killed or paused.
     ///
-    /// A panic of the program fails the run. An error that it returns only goes to the handle. So
-    /// await the handle, or let the program panic on errors.
+    /// Programs spawned for the same member share one process. If that process is killed, the
+    /// returned handle reports the program as cancelled.
     ///
-    /// The program must also start the member's node, because a node belongs to the process that
-    /// starts it. Each process costs some CPU time. Therefore run programs that need no process of
-    /// their own in the test itself.
+    /// A panic in the program fails the run, but a returned error is only visible through the
+    /// handle. Either await the handle or have the program panic on errors.
+    ///
+    /// A node belongs to whichever process starts it, so the member's node must be started this way
+    /// too. Each process costs some CPU time, so programs that don't need their own are better run
+    /// directly in the test.
     ///
     /// # Examples
     ///
@@ -190,12 +192,15 @@ impl Testbed {
         self.processes.spawn(self.id_of(id), program)
     }
 
-    /// Kills the process of a member. The system closes its connections, and the process sends
-    /// nothing more. Use [`Testbed::node`] and [`Testbed::spawn`] to start it again.
+    /// Kills a member's process.
+    ///
+    /// The process sends nothing further, and the simulated kernel closes its connections. Use
+    /// [`Testbed::node`] and [`Testbed::spawn`] to restart it.
     ///
     /// # Panics
     ///
-    /// If the member's process runs nothing, or if its node was started outside that process.
+    /// Panics if nothing is running in the member's process, or if its node was started outside
+    /// that process.
     #[track_caller]
     pub fn crash(&self, id: impl ToString) {
         self.kill(self.process_of(&id.to_string()));
@@ -208,8 +213,8 @@ impl Testbed {
         self.network.lock().close_sockets(node);
     }
 
-    /// Ends a process as if its `main` had returned. A node that still runs can send its last
-    /// datagrams, which say that it leaves.
+    /// Terminates a process as if `main` had returned. If the node is still running, it can send
+    /// its final datagrams to announce that it is leaving.
     fn exit(&self, node: NodeId) {
         self.network.lock().defer_closes(node);
         self.processes.crash(node);
@@ -217,11 +222,11 @@ impl Testbed {
         self.network.lock().close_sockets(node);
     }
 
-    /// Pauses the process of a member, as SIGSTOP does. Its connections stay open.
+    /// Pauses a member's process, like SIGSTOP. Its connections stay open.
     ///
     /// # Panics
     ///
-    /// As [`Testbed::crash`], and if the process is already paused.
+    /// Panics if the process is already paused, and in the same cases as [`Testbed::crash`].
     ///
     /// # Examples
     ///
@@ -251,11 +256,11 @@ impl Testbed {
         self.record_state_change(node, "pauses");
     }
 
-    /// Resumes a paused process. It immediately sees how much time has passed.
+    /// Resumes a paused process, whose clock immediately catches up.
     ///
     /// # Panics
     ///
-    /// If the member is not paused.
+    /// Panics if the member is not paused.
     #[track_caller]
     pub fn resume(&self, id: impl ToString) {
         let id = id.to_string();
@@ -273,7 +278,7 @@ impl Testbed {
         self.network.lock().record_activity(node, state, text);
     }
 
-    /// Returns whether a member's node runs, is paused, or does not run.
+    /// Returns whether a member's node is up, paused or down.
     #[must_use]
     #[track_caller]
     pub fn process_state(&self, id: impl ToString) -> ProcessState {
@@ -290,7 +295,7 @@ impl Testbed {
         }
     }
 
-    /// Returns the host of a member, after checking that a fault of its process has an effect.
+    /// Returns a member's host, panicking if crashing or pausing its process would have no effect.
     #[track_caller]
     fn process_of(&self, id: &str) -> NodeId {
         let node = self.id_of(id);
@@ -312,7 +317,7 @@ impl Testbed {
         let net = self.network.lock();
         let Some(node) = net.find(&id) else {
             let names = net.transcript.names().collect::<Vec<_>>().join(", ");
-            // A panic hook may log, which needs the lock.
+            // Release the lock first, since the panic hook may need it for logging.
             drop(net);
             panic!("unknown member {id}; known members: {names}");
         };
@@ -320,9 +325,11 @@ impl Testbed {
     }
 }
 
-// Faults of the network.
+// Network faults.
 impl Testbed {
-    /// Cuts the network between all members that share no group. A member in no group is alone.
+    /// Partitions the network so that members can only communicate if they share a group.
+    ///
+    /// Members that aren't in any group are isolated.
     ///
     /// # Examples
     ///
@@ -370,8 +377,9 @@ impl Testbed {
         self.add_link_rule(from, to, None, FaultEffect::Cut)
     }
 
-    /// Activates a rule for the packets from one member to another. `None` as the protocol stands
-    /// for both protocols.
+    /// Adds a fault rule for packets sent from one member to another.
+    ///
+    /// If `protocol` is `None`, the rule applies to both TCP and UDP.
     #[track_caller]
     pub fn add_link_rule(
         &self,
@@ -389,11 +397,13 @@ impl Testbed {
         })
     }
 
-    /// Activates a rule until it is removed. [`FaultRule::everywhere`] makes one for all members.
+    /// Adds a fault rule, which stays in effect until it is removed.
+    ///
+    /// Use [`FaultRule::everywhere`] to create a rule that covers all members.
     ///
     /// # Panics
     ///
-    /// If the rule affects no packet between two members.
+    /// Panics if the rule wouldn't affect any traffic between members.
     #[track_caller]
     pub fn add_rule(&self, rule: FaultRule) -> RuleId {
         let mut net = self.network.lock();
@@ -407,11 +417,11 @@ impl Testbed {
         net.add_rule(rule)
     }
 
-    /// Removes a rule. Stalled connections resume.
+    /// Removes a rule, allowing stalled connections to resume.
     ///
     /// # Panics
     ///
-    /// If the rule was removed before.
+    /// Panics if the rule has already been removed.
     #[track_caller]
     pub fn remove_rule(&self, rule: RuleId) {
         let is_active = self.network.lock().rules().any(|(id, _)| id == rule);
@@ -419,12 +429,14 @@ impl Testbed {
         self.network.lock().remove_rule(rule);
     }
 
-    /// Silently drops all packets of the TCP connections that a member has now, like a firewall
-    /// that forgets them. New connections and datagrams pass.
+    /// Silently drops all packets on a member's existing TCP connections, as if a firewall had
+    /// forgotten them.
+    ///
+    /// New connections and datagrams are unaffected.
     ///
     /// # Panics
     ///
-    /// If the member has no connection.
+    /// Panics if the member has no connections.
     #[track_caller]
     pub fn blackhole(&self, id: impl ToString) {
         let id = id.to_string();
@@ -436,15 +448,15 @@ impl Testbed {
         );
     }
 
-    /// Sets the link from one member to another, which applies unless a rule overrides it. Creates
-    /// their hosts if they are new.
+    /// Configures the link from one member to another, creating their hosts if needed. Fault rules
+    /// take precedence.
     #[cfg(test)]
     pub(crate) fn set_link(&self, from: &str, to: &str, link: crate::LinkConfig) {
         let (from, to) = (self.host(from), self.host(to));
         self.network.lock().set_link(from, to, link);
     }
 
-    /// Returns the sockets of a member's host, and the member's address.
+    /// Returns a member's address and a runtime for opening sockets on its host.
     #[cfg(test)]
     pub(crate) fn sockets(
         &self,
@@ -458,8 +470,10 @@ impl Testbed {
         (SimRuntime(self.network.clone(), node), addr)
     }
 
-    /// Returns false if an active rule drops all packets from one member to another. This ignores
-    /// partial loss, forgotten connections, and whether the members run.
+    /// Returns `false` if an active rule drops all packets from one member to another.
+    ///
+    /// This doesn't consider partial loss, blackholed connections or whether the members are
+    /// running.
     #[must_use]
     #[track_caller]
     pub fn can_reach(&self, from: impl ToString, to: impl ToString) -> bool {
@@ -471,33 +485,37 @@ impl Testbed {
 
 // Time and randomness.
 impl Testbed {
-    /// Returns the virtual time since the start of the run, in whole milliseconds.
+    /// Returns the virtual time elapsed since the run started, with millisecond resolution.
     #[must_use]
     pub fn elapsed(&self) -> Duration {
         let net = self.network.lock();
         net.transcript.elapsed(net.now())
     }
 
-    /// Sets the virtual time since its start at which the run fails. The default is 10 minutes. The
-    /// failure names the calls of `wait_until`, `joined` and `wait_for` that are still waiting.
+    /// Sets how long the run may take in virtual time, measured from its start. Defaults to 10
+    /// minutes.
+    ///
+    /// A run that reaches the limit fails with a list of the `wait_until`, `joined` and `wait_for`
+    /// calls that were still pending.
     pub fn set_time_limit(&self, limit: Duration) {
         self.time_limit.send_replace(limit);
     }
 
-    /// Lets the timers of processes fire up to this much late. The default is 1 ms, and 10 ms makes
-    /// idle time several times faster. Packets and the timers of the test itself stay exact.
+    /// Sets how late timers in spawned processes may fire. Defaults to 1 ms.
+    ///
+    /// Raising this to 10 ms makes idle periods several times faster to simulate. Packet delivery
+    /// and the test's own timers remain exact.
     pub fn set_timer_slack(&self, slack: Duration) {
         self.processes.set_timer_slack(slack);
     }
 
-    /// Returns the events and packets of the run so far.
+    /// Returns the events and packets recorded so far.
     #[cfg(test)]
     pub(crate) fn transcript(&self) -> crate::Transcript {
         self.network.lock().transcript.clone()
     }
 
-    /// Draws a number below `bound`. All numbers are equally likely, and the seed of the run
-    /// decides them.
+    /// Returns a uniformly distributed random number below `bound`, derived from the run's seed.
     pub fn random(&self, bound: u64) -> u64 {
         let mut random = self.random.lock();
         random.between(0, bound.saturating_sub(1))

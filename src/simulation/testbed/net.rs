@@ -1,15 +1,15 @@
-//! [`SimNet`]: the hosts of a [`Testbed`](super::Testbed), and the packets in flight between them.
+//! The hosts and in-flight packets behind a [`Testbed`](super::Testbed).
 //!
-//! The [`NetworkFabric`] and the [`TcpFlow`]s decide whether and when a packet arrives, as in the
-//! simulator of the state machine. For a node, sockets behave like those of Linux:
+//! As in the state machine simulator, [`NetworkFabric`] and [`TcpFlow`] decide whether and when
+//! each packet arrives. From a node's point of view, sockets behave as they do on Linux:
 //!
-//! * A port without a listener refuses a connection immediately. A cut path gives no response.
-//! * If an end is closed while it has unread bytes, or receives more bytes later, the connection is
-//!   reset.
-//! * While a process is paused, its kernel still accepts connections, bytes and datagrams.
+//! * Connecting to a closed port is refused immediately, while connecting over a cut path gets no
+//!   response.
+//! * Closing a socket resets the connection if there is unread data, or if more data arrives later.
+//! * The kernel keeps accepting connections, data and datagrams while a process is paused.
 //!
-//! TCP's windows and acknowledgements are not modelled. Therefore a cut of one direction holds back
-//! only that direction.
+//! TCP windows and acknowledgements aren't modelled, so a one-way cut only stalls traffic in that
+//! direction.
 
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
@@ -37,16 +37,14 @@ use phalanx_gossip::member::MemberId;
 use phalanx_node::runtime::traits::NodeChange;
 use phalanx_time::Timestamp;
 
-/// The date at which every run starts.
+/// The wall-clock time at the start of every run.
 const START: Timestamp = Timestamp::from_secs(1_800_000_000);
-/// The time for which the certificates of a testbed are valid.
 const CERTIFICATE_LIFETIME: Duration = Duration::from_secs(365 * 86_400);
-/// The port of every member.
+/// The port that every member listens on.
 const PORT: u16 = 26_502;
-/// The time for which a sender retransmits without an ack. This is Linux's default.
+/// How long a sender keeps retransmitting without an ack. This is the Linux default.
 const TCP_USER_TIMEOUT: Duration = Duration::from_secs(924);
 
-/// The hosts, and everything in flight between them.
 pub(super) struct SimNet {
     started: Instant,
     authority: CertificateAuthority,
@@ -58,7 +56,7 @@ pub(super) struct SimNet {
     connections: TcpTable<SocketState>,
     in_flight: BTreeMap<(Timestamp, u64), InFlightPacket>,
     sent: u64,
-    /// Notifies the runtime that something is due earlier than before.
+    /// Wakes the delivery task when the next arrival moves earlier.
     pub(super) rescheduled: Arc<Notify>,
 }
 
@@ -68,12 +66,11 @@ struct TestbedHost {
     last_port: u16,
     listeners: BTreeMap<u16, UnboundedSender<(TcpEndpointId, ChunkReceiver, SocketAddr)>>,
     udp_sockets: BTreeMap<u16, Sender<(SocketAddr, Vec<u8>)>>,
-    /// The ends that its process had when it was killed. The value is true if an end had unread
-    /// bytes.
+    /// Sockets left behind by a killed process, and whether each had unread data.
     pending_closes: Option<BTreeMap<TcpEndpointId, bool>>,
 }
 
-/// The state of an end, and of the segments in flight to it.
+/// One end of a connection, including the segments on their way to it.
 struct SocketState {
     reader: UnboundedSender<StreamChunk>,
     is_closed: bool,
@@ -81,22 +78,19 @@ struct SocketState {
     route: DialedRoute,
 }
 
-/// The dialer of a connection, its address, and the address that it has dialed.
+/// The dialing host, its source address and the address it dialed.
 type DialedRoute = (NodeId, IpAddr, IpAddr);
 
-/// A part of a byte stream. Empty bytes end the stream, and an error resets the connection.
+/// A chunk of stream data. An empty chunk signals EOF, and an error resets the connection.
 pub(super) type StreamChunk = Result<Bytes, ErrorKind>;
-/// The segments that arrive at an end.
 pub(super) type ChunkReceiver = tokio::sync::mpsc::UnboundedReceiver<StreamChunk>;
 
-/// A datagram in flight.
 struct InFlightDatagram {
     from: SocketAddr,
     to: (NodeId, u16),
     payload: Vec<u8>,
 }
 
-/// A datagram or a segment that arrives at a host.
 enum InFlightPacket {
     Datagram(InFlightDatagram),
     Segment(TcpEndpointId, StreamChunk),
@@ -104,7 +98,7 @@ enum InFlightPacket {
 
 // Hosts.
 impl SimNet {
-    /// Creates a network without hosts. The virtual time of the runtime is its time.
+    /// Creates an empty network that follows the current runtime's virtual clock.
     pub(super) fn new(seed: u64) -> Self {
         Self {
             started: Instant::now(),
@@ -121,7 +115,7 @@ impl SimNet {
         }
     }
 
-    /// Returns the host of a member. Creates it if the member is new.
+    /// Returns a member's host, creating it on first use.
     pub(super) fn host(&mut self, id: &MemberId) -> NodeId {
         if let Some(known) = self.find(id.as_str()) {
             return known;
@@ -150,7 +144,8 @@ impl SimNet {
         (0..).map(NodeId).take(self.hosts.len())
     }
 
-    /// Returns the first address of a host and the port of its member. The first host has 10.0.0.1.
+    /// Returns a host's initial address, with the member port. Addresses are assigned from 10.0.0.1
+    /// upwards.
     pub(super) fn addr(&self, node: NodeId) -> SocketAddr {
         let [_, b, c, d] = (node.0 + 1).to_be_bytes();
         SocketAddr::from(([10, b, c, d], PORT))
@@ -179,7 +174,7 @@ impl SimNet {
         self.running.apply(now, node, change, &mut self.transcript);
     }
 
-    /// Closes the ports of a process that ends. The process sends nothing more.
+    /// Closes a terminating process's ports so that it can't send anything more.
     pub(super) fn close_ports(&mut self, node: NodeId, text: &str) {
         self.record_activity(node, ProcessState::Down, text);
         self.running.remove(node);
@@ -188,13 +183,13 @@ impl SimNet {
         host.udp_sockets.clear();
     }
 
-    /// Defers the closing of a process's connections until [`Self::close_sockets`], because tokio
-    /// drops the tasks of a runtime in an order that cannot be repeated.
+    /// Keeps a process's connections open until [`Self::close_sockets`], since tokio drops a
+    /// runtime's tasks in a nondeterministic order.
     pub(super) fn defer_closes(&mut self, node: NodeId) {
         self.hosts[node.index()].pending_closes = Some(BTreeMap::new());
     }
 
-    /// Closes the connections of a process that has ended, in an order that is always the same.
+    /// Closes a terminated process's connections in a deterministic order.
     pub(super) fn close_sockets(&mut self, node: NodeId) {
         for (end, is_unread) in self.hosts[node.index()]
             .pending_closes
@@ -206,7 +201,7 @@ impl SimNet {
         }
     }
 
-    /// Returns the address from which a host sends to `target`, and the host that it reaches there.
+    /// Returns the source address and the receiving host for packets sent to `target`.
     pub(super) fn route(&self, from: NodeId, target: IpAddr) -> Option<(IpAddr, NodeId)> {
         let source = self.addresses.source(from, target)?;
         Some((source, self.addresses.recipient(from, source, target)?))
@@ -224,8 +219,8 @@ impl SimNet {
         host == Some(listener) && self.addresses.has_route(listener)
     }
 
-    /// Opens a port. Port 0 stands for any free port. The host's first address stands in for one
-    /// that it does not have.
+    /// Picks the address to bind. Port 0 selects a free port, and an IP that the host doesn't own
+    /// is replaced with its initial address.
     fn open_port(&mut self, node: NodeId, mut addr: SocketAddr) -> SocketAddr {
         if !addr.ip().is_unspecified() && !self.addresses.ips(node).contains(&addr.ip()) {
             addr.set_ip(self.addr(node).ip());
@@ -241,13 +236,13 @@ impl SimNet {
 
 // Time and faults.
 impl SimNet {
-    /// Returns the time that the runtimes show. They agree on its milliseconds.
+    /// Returns the current time in whole milliseconds, on which all runtimes agree.
     pub(super) fn now(&self) -> Timestamp {
         let elapsed = self.started.elapsed().as_millis();
         START + Duration::from_millis(u64::try_from(elapsed).unwrap_or(u64::MAX))
     }
 
-    /// Delivers everything that has arrived by now. Returns when the next arrival is due.
+    /// Delivers all packets that are due and returns when the next one will be.
     pub(super) fn deliver(&mut self) -> Option<Instant> {
         let now = self.now();
         while let Some(entry) = self
@@ -259,7 +254,7 @@ impl SimNet {
                 InFlightPacket::Datagram(datagram) => {
                     let (node, port) = datagram.to;
                     if let Some(socket) = self.hosts[node.index()].udp_sockets.get(&port) {
-                        // The newest datagram is dropped if the buffer is full, as in the kernel.
+                        // Like the kernel, drop the new datagram if the buffer is full.
                         let _ = socket.try_send((datagram.from, datagram.payload));
                     }
                 }
@@ -275,7 +270,7 @@ impl SimNet {
         self.fabric.add_rule(now, rule, &mut self.transcript)
     }
 
-    /// Records that a rule will be removed after this time from now.
+    /// Records that `rule` will be removed `duration` from now.
     pub(super) fn set_rule_duration(&mut self, rule: RuleId, duration: Duration) {
         self.fabric.set_rule_end(rule, self.now() + duration);
     }
@@ -285,12 +280,12 @@ impl SimNet {
         self.fabric.set_link(from, to, link);
     }
 
-    /// Returns the active rules.
     pub(super) fn rules(&self) -> impl Iterator<Item = (RuleId, &FaultRule)> {
         self.fabric.rules()
     }
 
-    /// Drops all further segments of a host's connections. Returns whether it had a working one.
+    /// Drops all future segments on a host's current connections. Returns `true` if any of them was
+    /// still working.
     pub(super) fn blackhole(&mut self, node: NodeId) -> bool {
         self.record_host_event(node, "has all its connections blackholed");
         let ends = self.connections.ends(|SocketState { inbound, .. }| {
@@ -316,7 +311,7 @@ impl SimNet {
         self.resume_connections(RetransmitMode::after(effect));
     }
 
-    /// Retransmits the stalled segments that can pass now.
+    /// Retransmits stalled segments whose path has cleared.
     pub(super) fn resume_connections(&mut self, mode: RetransmitMode) {
         let now = self.now();
         let can_resume = |end @ SocketState { inbound, .. }: &SocketState| {
@@ -349,7 +344,7 @@ impl SimNet {
 
 // Datagrams.
 impl SimNet {
-    /// Binds a UDP socket to a port. Returns its address, unless the port is taken.
+    /// Binds a UDP socket and returns its address. Fails if the port is in use.
     pub(super) fn bind(
         &mut self,
         node: NodeId,
@@ -373,7 +368,7 @@ impl SimNet {
         to: SocketAddr,
         payload: &[u8],
     ) {
-        // A killed process has no socket, but its node still tries to send a leave message.
+        // A killed process's node still tries to announce its departure, but its socket is gone.
         let is_open = self.hosts[node.index()]
             .udp_sockets
             .contains_key(&from.port());
@@ -388,7 +383,7 @@ impl SimNet {
             return;
         };
         let kind = match PacketKind::of_datagram(payload) {
-            // A real node sends no malformed gossip, so this is a packet of QUIC.
+            // Real nodes never send malformed gossip, so this must be a QUIC packet.
             PacketKind::Malformed => PacketKind::Application,
             kind => kind,
         };
@@ -417,7 +412,7 @@ impl SimNet {
 
 // Connections.
 impl SimNet {
-    /// Gives a listener the connections to a port. Returns the address, unless the port is taken.
+    /// Binds a TCP listener and returns its address. Fails if the port is in use.
     pub(super) fn listen(
         &mut self,
         node: NodeId,
@@ -434,8 +429,7 @@ impl SimNet {
         Ok(addr)
     }
 
-    /// Sends the SYN of a connection. Returns the delays of the SYN and of its response, or `None`
-    /// if one of them is lost.
+    /// Sends a SYN. Returns the delays for the SYN and its response, or `None` if either is lost.
     pub(super) fn send_syn(
         &mut self,
         node: NodeId,
@@ -450,7 +444,7 @@ impl SimNet {
             return Err(ErrorKind::ConnectionRefused);
         }
         let mut delay = |from, to| {
-            // The dialer repeats the attempt, so the segment is sent only once here.
+            // Send the segment only once, since the dialer does its own retrying.
             let at = self.fabric.send_segment(
                 now,
                 from,
@@ -465,8 +459,7 @@ impl SimNet {
         Ok(delay(node, host).zip(delay(host, node)))
     }
 
-    /// Makes a connection arrive at a port. Returns the dialer's end, or `None` if no process
-    /// listens.
+    /// Establishes a connection and returns the dialer's end, or `None` if nothing is listening.
     pub(super) fn connect(
         &mut self,
         node: NodeId,
@@ -486,12 +479,12 @@ impl SimNet {
         Some((dialer, arriving))
     }
 
-    /// Sends a segment from an end to the other end.
+    /// Sends a segment to the peer of `from`.
     pub(super) fn send_from(&mut self, from: TcpEndpointId, segment: StreamChunk) {
         self.send(from.other(), segment);
     }
 
-    /// Sends a segment to an end, or holds it back while it cannot pass.
+    /// Sends a segment to `to`, queueing it while the path is blocked.
     fn send(&mut self, to: TcpEndpointId, segment: StreamChunk) {
         let now = self.now();
         let end = self.connections.end(to);
@@ -502,7 +495,7 @@ impl SimNet {
         let transmission = SegmentInfo {
             kind: PacketKind::Application,
             len: segment.as_ref().map_or(0, Bytes::len),
-            // The bytes of a real node already contain its records.
+            // A real node's data already includes the TLS record overhead.
             records_len: 0,
             retransmit: RETRANSMIT_TIMEOUT,
             timeout: TCP_USER_TIMEOUT,
@@ -524,7 +517,7 @@ impl SimNet {
 
     fn arrive(&mut self, to: TcpEndpointId, segment: StreamChunk) {
         let is_data = segment.as_ref().is_ok_and(|bytes| !bytes.is_empty());
-        // The time of arrival includes retransmissions, so it can be seconds after a blackhole.
+        // Retransmissions can delay a segment by seconds, so it may arrive after a blackhole began.
         if let Some(end) = self.connections.end(to)
             && !end.inbound.is_blackholed
             && end.reader.send(segment).is_err()
@@ -534,7 +527,7 @@ impl SimNet {
         }
     }
 
-    /// Closes an end, as the kernel does after the last handle is closed.
+    /// Closes a socket the way the kernel does when its last handle is dropped.
     pub(super) fn close(&mut self, id: TcpEndpointId, is_unread: bool) {
         let Some(end) = self.connections.end_mut(id) else {
             return;
@@ -568,8 +561,7 @@ impl SocketState {
     }
 }
 
-/// Returns the validity of all certificates. It begins an hour early, because clocks may be slow by
-/// an hour.
+/// Returns the validity period for all certificates, backdated by an hour to allow for slow clocks.
 fn validity() -> CertValidity {
     CertValidity::lasting(START - Duration::from_secs(3_600), CERTIFICATE_LIFETIME)
 }

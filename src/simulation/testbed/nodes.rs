@@ -1,5 +1,4 @@
-//! [`RunningNodes`]: the nodes that run, with the view and the quorum status that each has
-//! reported.
+//! Tracks the running nodes, along with each one's last reported view and quorum status.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,16 +12,16 @@ use phalanx_node::runtime::traits::{NodeChange, NodeControl};
 use phalanx_protocol::membership::QuorumStatus;
 use phalanx_time::Timestamp;
 
-/// The nodes that run, by their hosts.
+/// The running nodes, keyed by host.
 #[derive(Debug, Default)]
 pub(super) struct RunningNodes(BTreeMap<NodeId, RunningNode>);
 
 #[derive(Debug)]
 struct RunningNode {
     control: Arc<dyn NodeControl>,
-    /// The process that has started it, or `None` for the test itself.
+    /// The process that started the node, or `None` if the test started it directly.
     process: Option<NodeId>,
-    /// `None` until the status first changes, which it never does without voters.
+    /// `None` until the status first changes, which never happens without voters.
     quorum: Option<QuorumStatus>,
     view: BTreeMap<NodeId, MemberState>,
 }
@@ -36,18 +35,18 @@ impl RunningNodes {
         Some(Arc::clone(&self.0.get(&node)?.control))
     }
 
-    /// Returns whether a member's node runs, but not in the member's process.
+    /// Returns whether a member's node is running outside that member's process.
     pub(super) fn runs_outside_process(&self, node: NodeId) -> bool {
         let running = self.0.get(&node);
         running.is_some_and(|running| running.process != Some(node))
     }
 
-    /// Forgets a node that was killed, so that its last events are ignored.
+    /// Forgets a killed node so that its final events are ignored.
     pub(super) fn remove(&mut self, node: NodeId) {
         self.0.remove(&node);
     }
 
-    /// Applies a change of a node, and records it in the transcript.
+    /// Applies a change reported by a node and records it in the transcript.
     pub(super) fn apply(
         &mut self,
         at: Timestamp,
@@ -81,7 +80,7 @@ impl RunningNodes {
         }
     }
 
-    /// Returns one line for each member, with its view and its quorum status.
+    /// Describes each member's view and quorum status, one member per line.
     pub(super) fn describe(&self, transcript: &Transcript) -> Vec<String> {
         let describe = |(node, name)| {
             let Some(running) = self.0.get(&node) else {
@@ -131,7 +130,7 @@ impl RunningNode {
                 (record, Suspect, ChangeCause::Accused(by))
             }
             Event::MemberUpdated(record) => (record, Alive, ChangeCause::Updated),
-            // The node's log line about a warning or an error is in the transcript already.
+            // Warnings and errors already reach the transcript through the node's log.
             _ if event.details().severity == Severity::Info => {
                 return transcript.record_event(at, observer, event, None);
             }

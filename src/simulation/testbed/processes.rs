@@ -1,12 +1,12 @@
-//! [`TestbedProcesses`]: programs that can be killed and paused.
+//! Simulated processes that can be killed and paused.
 //!
-//! Each process has its own tokio runtime, because only a whole runtime can be stopped. The
-//! runtimes take turns of one millisecond. Their clocks differ by less than that, because a timer
-//! of tokio fires a whole number of milliseconds after the start of its runtime.
+//! Tokio can only stop a runtime as a whole, so each process gets its own. The runtimes take turns,
+//! each advancing by one millisecond. Their clocks can differ by a fraction of a millisecond
+//! because tokio timers fire at whole milliseconds from the start of their runtime.
 //!
-//! Tokio does not tell when a runtime's next timer is due, so an idle process needs turns too. With
-//! a timer slack, it gets them less often. A process whose task was woken from outside, for example
-//! by a packet, always gets the next turn.
+//! Tokio doesn't expose when a runtime's next timer is due, so idle processes need turns too. Timer
+//! slack makes those turns less frequent. When a task is woken from outside, by a packet for
+//! example, its process always runs on the next turn.
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
@@ -22,34 +22,33 @@ use tokio::time::{Instant, advance, sleep, timeout_at};
 use super::failure::FirstFailure;
 use crate::model::nodes::NodeId;
 
-/// The time between two steps of a runtime's clock.
+/// The resolution of a runtime's clock.
 const TICK: Duration = Duration::from_millis(1);
 
 thread_local! {
     static CURRENT: Cell<Option<NodeId>> = const { Cell::new(None) };
 }
 
-/// Returns the process whose turn it is, or `None` in the test itself.
+/// Returns the currently running process, or `None` when called from the test itself.
 pub(super) fn current_process() -> Option<NodeId> {
     CURRENT.get()
 }
 
-/// The processes of a testbed.
 #[derive(Debug, Default)]
 pub(super) struct TestbedProcesses {
     running: Mutex<BTreeMap<NodeId, TestbedProcess>>,
-    /// Notifies the test's own runtime that a process can run again.
+    /// Wakes the test's runtime when a process becomes runnable.
     runnable: Notify,
-    /// The longest time between two turns of an idle process.
+    /// The maximum interval between an idle process's turns.
     timer_slack: Mutex<Duration>,
-    /// The time of the next turn of idle processes, or `None` for the next tick.
+    /// When idle processes next get a turn. `None` means on the next tick.
     next_round: Mutex<Option<Instant>>,
 }
 
 #[derive(Debug)]
 struct TestbedProcess {
     handle: Handle,
-    /// The runtime, or `None` during the turn of the process.
+    /// `None` while the process is taking its turn.
     runtime: Option<Runtime>,
     is_paused: bool,
 }
@@ -61,8 +60,8 @@ impl TestbedProcess {
     }
 }
 
-/// Creates a runtime whose clock advances only when no task can run. Its threads for blocking work
-/// report their panics to the current run.
+/// Creates a runtime whose clock only advances when all tasks are idle. Panics on its blocking
+/// threads are reported to the current run.
 fn build_runtime(builder: &mut Builder) -> Runtime {
     let run = FirstFailure::current();
     builder
@@ -73,14 +72,15 @@ fn build_runtime(builder: &mut Builder) -> Runtime {
         .expect("failed to build the runtime")
 }
 
-/// Lets a runtime run until all its tasks wait. Its clock then shows the next tick.
+/// Runs the runtime until all tasks are idle, then advances its clock to the next tick.
 async fn tick() {
     // Timers are rounded up to the next tick.
     sleep(Duration::from_nanos(1)).await;
 }
 
 impl TestbedProcesses {
-    /// Creates the test's own runtime. Its clock does not skip ahead of a process that was woken.
+    /// Creates the test's runtime, whose clock won't skip ahead while a woken process is waiting to
+    /// run.
     pub(super) fn test_runtime(self: &Arc<Self>) -> Runtime {
         let processes = Arc::clone(self);
         build_runtime(Builder::new_current_thread().on_thread_park(move || {
@@ -113,7 +113,6 @@ impl TestbedProcesses {
         self.runnable.notify_one();
     }
 
-    /// Returns whether a member has a process with at least one task.
     pub(super) fn has_tasks(&self, node: NodeId) -> bool {
         let has_tasks = |process: &TestbedProcess| process.handle.metrics().num_alive_tasks() > 0;
         self.lock().get(&node).is_some_and(has_tasks)
@@ -134,7 +133,7 @@ impl TestbedProcesses {
 
     pub(super) fn crash(&self, node: NodeId) {
         let process = self.lock().remove(&node);
-        // If a process kills itself, it ends after its step.
+        // A process that kills itself is only stopped at the end of its turn.
         if let Some(runtime) = process.and_then(|process| process.runtime) {
             let killer = CURRENT.replace(Some(node));
             runtime.shutdown_background();
@@ -142,15 +141,13 @@ impl TestbedProcesses {
         }
     }
 
-    /// Ends all processes. Otherwise their programs and the testbed could keep each other alive
-    /// forever.
+    /// Stops all processes, breaking any reference cycles between their programs and the testbed.
     pub(super) fn shutdown(&self) {
         let running = std::mem::take(&mut *self.lock());
         drop(running);
     }
 
-    /// Waits in the test's own runtime until a process needs a turn. If none ever does, this never
-    /// returns.
+    /// Waits on the test's runtime until some process needs a turn, which may never happen.
     pub(super) async fn wait_runnable(&self) {
         while !self.lock().values().any(TestbedProcess::is_woken) {
             let are_paused = self.lock().values().all(|process| process.is_paused);
@@ -166,7 +163,7 @@ impl TestbedProcesses {
         tick().await;
     }
 
-    /// Lets the processes that need a turn run until `now`.
+    /// Advances every process that needs a turn to `now`.
     pub(super) fn run_until(&self, now: Instant) {
         let is_round = self.next_round.lock().is_none_or(|at| at <= now);
         if is_round {
@@ -184,7 +181,7 @@ impl TestbedProcesses {
             drop(running);
             CURRENT.set(Some(node));
             runtime.block_on(async {
-                // The clock of a process that is new, was paused or was idle must catch up.
+                // Catch the clock up if the process is new or has been paused or idle.
                 let behind = (now - TICK).saturating_duration_since(Instant::now());
                 let ticks = behind.as_nanos().div_ceil(TICK.as_nanos());
                 if ticks > 0 {

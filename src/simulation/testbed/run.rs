@@ -1,4 +1,4 @@
-//! [`for_each_seed`]: runs a test with each seed, and shrinks and reports a run that fails.
+//! Runs a test once per seed, then shrinks and reports any failure.
 
 use std::env;
 use std::error::Error;
@@ -23,43 +23,44 @@ use super::sockets::{SharedNet, seed_tls};
 use super::summary::FailedRun;
 use crate::scenario::drop_ranges;
 
-/// The error of a test.
 pub(super) type TestError = Box<dyn Error + Send + Sync>;
 
-/// The environment variable with the number or the range of seeds to run.
+/// Selects the seeds to run, as a count or a range.
 const SEEDS_VAR: &str = "PHALANX_SEEDS";
-/// The environment variable with the faults of a chaos test.
+/// Supplies faults for a chaos test to replay.
 const FAULTS_VAR: &str = "PHALANX_FAULTS";
-/// The difference between the virtual time and the system's time. The clock of a new process starts
-/// with the system's time, and can only be set forward.
+/// How far virtual time runs ahead of the system clock. A new process's clock starts at system time
+/// and can only be moved forward.
 const VIRTUAL_CLOCK_LEAD: Duration = Duration::from_secs(7 * 86_400);
 
-/// Runs a test once for each seed, each time on a new [`Testbed`] in virtual time. The seed decides
-/// everything that is random, so the same seed gives the same run.
+/// Runs a test once per seed, each time on a fresh [`Testbed`] in virtual time.
 ///
-/// These environment variables change the runs:
+/// All randomness is derived from the seed, so running the same seed again reproduces the run.
+/// Environment variables can override what is run:
 ///
 /// | variable | effect |
 /// |---|---|
-/// | `PHALANX_SEEDS=1000` | runs the seeds 1 to 1000 instead of `seeds` |
-/// | `PHALANX_SEEDS=7..9` | runs this range, with both ends, so `7..7` runs one seed |
-/// | `PHALANX_SEEDS=all` | runs all of `seeds`, which is the default |
-/// | `PHALANX_FAULTS='[…]'` | replays these faults in a [`Chaos`](super::Chaos) test |
+/// | `PHALANX_SEEDS=1000` | runs seeds 1 to 1000 instead of `seeds` |
+/// | `PHALANX_SEEDS=7..9` | runs an inclusive range, so `7..7` is a single seed |
+/// | `PHALANX_SEEDS=all` | runs all of `seeds` (the default) |
+/// | `PHALANX_FAULTS='[…]'` | replays the given faults in a [`Chaos`](super::Chaos) test |
 ///
-/// The testbed receives all `tracing` events of the run. It passes them on to the test's own
-/// subscriber, with the virtual time and the member in front of the message, but without spans.
+/// The testbed captures the run's `tracing` events and forwards them to the test's own subscriber,
+/// prefixed with the virtual time and member id. Spans are not forwarded.
 ///
 /// # Panics
 ///
-/// Within a tokio runtime, without seeds, and if a run fails. It fails if the test returns an error
-/// or reaches its [time limit](Testbed::set_time_limit). It also fails if any task, handler or
-/// blocking work of the run panics, even if the program catches that panic. The tasks that are left
-/// when the test returns are cancelled, so await each task that checks something.
+/// Panics if called from within a tokio runtime, if `seeds` is empty, or if a run fails.
 ///
-/// The text has the faults, each member's view, the path of a report page, and the command that
-/// repeats the run. The faults of a chaos test are first shrunk, until the failure needs each of
-/// them. A seed that fails is run twice. If the two runs differ, the text shows the first
-/// difference.
+/// A run fails when the test returns an error or reaches its [time limit](Testbed::set_time_limit),
+/// or when any task, handler or blocking work panics, even if the program catches the panic. Tasks
+/// that are still running when the test returns are cancelled, so be sure to await any that make
+/// assertions.
+///
+/// The panic message includes the faults, each member's view, the path to an HTML report and a
+/// command that reproduces the run. For chaos tests, the faults are first shrunk until none can be
+/// removed. A failing seed is also run a second time, and if the two runs differ, the message shows
+/// where they diverged.
 ///
 /// # Examples
 ///
@@ -114,8 +115,9 @@ fn parse_seeds(text: &str) -> Option<RangeInclusive<u64>> {
     Some(first.parse().ok()?..=last.parse().ok()?).filter(|seeds| !seeds.is_empty())
 }
 
-/// Repeats and shrinks a failed run, and writes its report. Returns the text of the failure.
-/// `rerun` runs the same seed, with other faults if it gets some.
+/// Reruns and shrinks a failed run, writes its report and returns the failure message.
+///
+/// `rerun` runs the same seed again, optionally with different faults.
 fn explain(mut failed: FailedRun, rerun: impl Fn(Option<String>) -> Option<FailedRun>) -> String {
     let difference = failed.difference(rerun(None).as_ref());
     let drawn = failed.chaos_faults().map_or(0, |faults| faults.len());
@@ -137,7 +139,7 @@ fn explain(mut failed: FailedRun, rerun: impl Fn(Option<String>) -> Option<Faile
     lines.join("\n")
 }
 
-/// Drops faults as long as the run fails in the same way. The result needs each of its faults.
+/// Removes faults until no more can be removed without changing how the run fails.
 fn shrink(mut failed: FailedRun, rerun: impl Fn(&[String]) -> Option<FailedRun>) -> FailedRun {
     let kind = failed.failure.kind();
     let mut faults = failed.chaos_faults().unwrap_or_default();
@@ -164,8 +166,9 @@ enum Verbosity {
     Quiet,
 }
 
-/// Runs a test with one seed. Returns the run if it fails. `faults` replace those of a chaos test.
-/// A quiet run prints neither panics nor log lines.
+/// Runs a test with a single seed, returning `Some` if it fails.
+///
+/// `faults` overrides a chaos test's faults, and `is_quiet` suppresses panic messages and logs.
 fn run(
     seed: u64,
     faults: Option<String>,
@@ -182,7 +185,8 @@ fn run(
         advance(VIRTUAL_CLOCK_LEAD).await;
         Testbed::new(seed, processes, faults)
     });
-    // While only one subscriber exists, tracing lets any thread disable a log line for all threads.
+    // With only one subscriber registered, tracing lets any thread disable a callsite for all
+    // threads.
     let _second_subscriber = Dispatch::new(NoSubscriber::new());
     let subscriber = Arc::new(RunSubscriber::new(testbed.network.clone(), is_quiet));
     let _logs = tracing::subscriber::set_default(Arc::clone(&subscriber));
@@ -220,14 +224,14 @@ fn run(
     };
     let failed = first_failure.get().map(failed_run);
     drop(context);
-    // Destructors and blocking work can still panic during the shutdown.
+    // Destructors and blocking work can still panic during shutdown.
     testbed.processes.shutdown();
     drop(runtime);
     FirstFailure::set_current(None);
     failed.or_else(|| first_failure.get().map(failed_run))
 }
 
-/// Lets the test and all processes take turns, until the test ends.
+/// Alternates between the test and the processes until the test finishes.
 fn drive(runtime: &Runtime, processes: &TestbedProcesses, test: impl Future<Output = ()>) {
     let mut test = pin!(test);
     while runtime.block_on(async {
@@ -241,7 +245,7 @@ fn drive(runtime: &Runtime, processes: &TestbedProcesses, test: impl Future<Outp
     }
 }
 
-/// Fails the run at its time limit, and names the calls that are waiting.
+/// Fails the run when it reaches its time limit, listing the calls that are still waiting.
 async fn enforce_time_limit(
     testbed: Testbed,
     subscriber: Arc<RunSubscriber>,

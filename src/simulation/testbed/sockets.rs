@@ -1,5 +1,4 @@
-//! [`SimRuntime`]: the sockets and clocks that a node gets from a simulated host instead of the
-//! system.
+//! Simulated sockets and clocks, which nodes use in place of the operating system's.
 
 use std::cell::RefCell;
 use std::fmt;
@@ -27,10 +26,9 @@ use phalanx_node::runtime::traits::{
 };
 use phalanx_time::Timestamp;
 
-/// The most datagrams that wait to be read. The default socket buffer of Linux holds about as many.
+/// A UDP socket's receive queue capacity, roughly matching the default Linux socket buffer.
 const DATAGRAMS_MAX: usize = 256;
 
-/// The network that all hosts share.
 #[derive(Clone)]
 pub(super) struct SharedNet(Arc<Mutex<SimNet>>);
 
@@ -50,7 +48,7 @@ impl fmt::Debug for SharedNet {
     }
 }
 
-/// The host of a member.
+/// The `NodeRuntime` for one simulated host.
 #[derive(Clone, Debug)]
 pub(super) struct SimRuntime(pub(super) SharedNet, pub(super) NodeId);
 
@@ -67,12 +65,12 @@ impl NodeRuntime for SimRuntime {
         Some(&SeededRandom)
     }
 
-    /// Does the work immediately, because threads would end in an order that cannot be repeated.
+    /// Runs the work inline, since threads would finish in a nondeterministic order.
     fn spawn_blocking(&self, work: Box<dyn FnOnce() + Send>) {
         work();
     }
 
-    /// Resolves the ids of members as host names.
+    /// Treats member ids as host names.
     fn resolve<'a>(
         &'a self,
         host: &'a str,
@@ -154,12 +152,12 @@ impl NodeRuntime for SimRuntime {
 }
 
 thread_local! {
-    /// The random bytes in the handshakes of this thread's run. They are static, because rustls
-    /// accepts only a static source.
+    /// The random source for TLS handshakes in this thread's run. rustls only accepts a static
+    /// source.
     static TLS_RANDOM: RefCell<SimRng> = RefCell::new(SimRng::new(0, "TLS"));
 }
 
-/// Derives the random bytes in handshakes from this seed.
+/// Seeds the random source for TLS handshakes.
 pub(super) fn seed_tls(seed: u64) {
     TLS_RANDOM.set(SimRng::new(seed, "TLS"));
 }
@@ -174,7 +172,6 @@ impl SecureRandom for SeededRandom {
     }
 }
 
-/// A port that accepts connections.
 #[derive(Debug)]
 struct SimTcpListener(
     SharedNet,
@@ -201,7 +198,6 @@ impl AsyncTcpListener for SimTcpListener {
     }
 }
 
-/// A datagram socket.
 #[derive(Debug)]
 struct SimUdpSocket(
     SimRuntime,
@@ -244,7 +240,6 @@ fn copy((from, payload): (SocketAddr, Vec<u8>), buffer: &mut [u8]) -> (usize, So
     (len, from)
 }
 
-/// One end of a connection.
 #[derive(Debug)]
 struct SimTcpStream(SharedNet, TcpEndpointId, Mutex<ReceiveBuffer>);
 
@@ -267,7 +262,7 @@ impl SimTcpStream {
 }
 
 impl ReceiveBuffer {
-    /// Copies bytes as soon as there are some. Returns their number, or 0 at the end of the stream.
+    /// Copies buffered data without consuming it. Returns the number of bytes copied, or 0 at EOF.
     fn poll_copy(
         &mut self,
         context: &mut Context<'_>,
@@ -363,7 +358,7 @@ mod tests {
         Ok(node)
     }
 
-    /// Sends a request of many packets from member 1 to member 2.
+    /// Sends a multi-packet request from member 1 to member 2.
     async fn echo(network: &Testbed, one: &Node) -> TestResult<()> {
         let one = one.clone();
         let request = async move {
@@ -407,7 +402,7 @@ mod tests {
         });
     }
 
-    /// Returns all packets of a run with handshakes, loss, restarts and a pause.
+    /// Records every packet in a run that includes handshakes, loss, restarts and a pause.
     fn quic_transcript(seed: u64) -> Vec<TranscriptEntry> {
         let entries = Mutex::new(Vec::new());
         for_each_seed([seed], async |network| {
@@ -424,7 +419,8 @@ mod tests {
                 network.crash("2");
                 one.wait_until(|live| live.len() == 1).await?;
             }
-            // The dialer gives up, and then gets responses to the packets that have waited.
+            // The dialer gives up, then receives late responses to the packets queued during the
+            // pause.
             let _two = start_with_quic(&network, "2").await?;
             one.wait_until(|live| live.len() == 2).await?;
             network.pause("2");

@@ -1,4 +1,4 @@
-//! [`FailedRun`]: what is known about a run that has failed, as text and as a report page.
+//! Describes a failed run, both as text and as an HTML report.
 
 use std::fmt::Write as _;
 use std::path::PathBuf;
@@ -11,34 +11,33 @@ use crate::report::{HtmlReportMeta, page};
 use crate::scenario::{RunPlan, ScenarioFailure};
 use crate::transcript::{Transcript, TranscriptEntry};
 
-/// The most faults and starts that the text lists.
+/// The maximum number of faults and node events in a failure message.
 const FAULTS_SHOWN: usize = 30;
-/// The most log lines that the text lists.
+/// The maximum number of log lines in a failure message.
 const LOG_LINES_SHOWN: usize = 5;
-/// The time after the last change that the page shows when it opens. A run that hangs is idle for
-/// minutes, which would squeeze all that has happened into a few pixels.
+/// How far past the last change the report's initial view extends. A hung run sits idle for
+/// minutes, which would otherwise squeeze all the activity into a few pixels.
 const IDLE_TIME_SHOWN: Duration = Duration::from_secs(30);
 
-/// A run that has failed.
 pub(super) struct FailedRun {
     pub(super) failure: Failure,
-    /// The virtual time of the failure since the start.
+    /// When the failure occurred, in virtual time since the start of the run.
     pub(super) at: Duration,
     pub(super) transcript: Transcript,
-    /// The view of each member at the time of the failure.
+    /// Each member's view at the time of the failure.
     pub(super) views: Vec<String>,
-    /// The plan of the chaos test, if its faults have begun.
+    /// The chaos test's plan, if fault injection had begun.
     pub(super) chaos_plan: Option<RunPlan>,
 }
 
 impl FailedRun {
-    /// Returns the faults of the chaos test, one line each.
+    /// Returns the chaos test's faults, one per line.
     pub(super) fn chaos_faults(&self) -> Option<Vec<String>> {
         self.chaos_plan.as_ref().map(fault_lines)
     }
 
-    /// Describes the failure, the faults, the views and the last log lines. `drawn` is the number
-    /// of faults before shrinking.
+    /// Describes the failure, along with the faults, views and most recent log lines. `drawn` is
+    /// the number of faults before shrinking.
     pub(super) fn describe(&self, drawn: usize) -> String {
         let Self { failure, at, .. } = self;
         let mut text = format!("{}\nafter {at:?}", failure.message);
@@ -84,8 +83,8 @@ impl FailedRun {
         last.into_iter().rev().map(line).collect()
     }
 
-    /// Describes the first difference from a second run of the seed. `None` as the second run means
-    /// that it has passed.
+    /// Describes where a second run with the same seed first diverged. `second` is `None` if that
+    /// run passed.
     pub(super) fn difference(&self, second: Option<&Self>) -> Option<String> {
         let mut others = second.into_iter().flat_map(Self::repeatable_entries);
         let differing = self
@@ -110,7 +109,7 @@ impl FailedRun {
             .filter(|entry| !is_log(entry))
     }
 
-    /// Returns the time of the last change of a fault, a process, a view or a quorum.
+    /// Returns the last time a fault, process, view or quorum status changed.
     fn last_change(&self) -> Duration {
         use TranscriptEntry::{Change, Fault, Node, Quorum};
         let mut entries = self.transcript.entries().iter();
@@ -123,7 +122,7 @@ impl FailedRun {
         last.map_or(Duration::ZERO, |entry| self.transcript.elapsed(entry.at()))
     }
 
-    /// Writes the report page into the build directory of the test. Returns its path.
+    /// Writes the HTML report to the test's build directory and returns its path.
     pub(super) fn write_report(&self, test: &str, replay_command: &str) -> io::Result<PathBuf> {
         let seed = self.transcript.seed();
         let rule = self.failure.location.as_deref().unwrap_or("the test");
@@ -147,7 +146,7 @@ impl FailedRun {
             shown_until: Some(self.last_change() + IDLE_TIME_SHOWN),
             ..HtmlReportMeta::default()
         };
-        // A test is in `target/debug/deps`, and an example in `target/debug/examples`.
+        // Tests run from `target/debug/deps`, and examples from `target/debug/examples`.
         let program = env::current_exe()?;
         let directory = program.ancestors().nth(2).unwrap_or(&program);
         let directory = directory.join("phalanx-reports");

@@ -1,13 +1,12 @@
-//! [`FaultHook`]: faults between the state machine of a node and the virtual network, for tests
-//! only.
+//! Test-only hooks that inject bugs between a node's state machine and the virtual network.
 //!
-//! An invariant or a scenario that never fails proves nothing. Therefore each of them is run once
-//! with a fault that it must notice. A hook causes this fault from outside. It sees the inputs and
-//! outputs of the state machine, and can drop, change, add or repeat them. The state machine itself
-//! is the one that is shipped.
+//! An invariant or scenario that can never fail proves nothing, so each one is also run with a
+//! fault that it must catch. A [`FaultHook`] causes the fault by dropping, altering, adding or
+//! repeating the state machine's inputs and outputs, which lets us test the same state machine that
+//! we ship.
 //!
-//! [`Network::add_fault_hooks`] activates a list of hooks for all nodes. Each sees the result of
-//! the one before. The functions below are those that several tests need.
+//! [`Network::add_fault_hooks`] installs hooks on all nodes. They run in order, each seeing the
+//! previous hook's result. This module also provides the hooks that several tests share.
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -27,42 +26,39 @@ use phalanx_gossip::wire::message::{GossipBody, GossipMessage, encode_message};
 use phalanx_gossip::wire::update::UpdateRef;
 use phalanx_protocol::membership::{Event, Membership, MembershipOutput};
 
-/// An address where no node ever is (RFC 5737).
+/// An address that no node ever uses (RFC 5737).
 const UNREACHABLE_ADDR: SocketAddr =
     SocketAddr::new(IpAddr::V4(Ipv4Addr::new(192, 0, 2, 1)), 26_502);
 
-/// A function that changes the inputs or outputs of the state machines.
+/// A way to tamper with every node's state machine.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum FaultHook {
-    /// Breaks the state machine from inside. This is for faults that no change from outside can
-    /// cause.
+    /// Breaks the state machine internally, for faults that can't be caused from outside.
     Core(phalanx_gossip::fault_injection::FaultSwitch),
-    /// Sees each input before the node receives it. `None` drops it.
+    /// Intercepts each input before the node receives it. Returning `None` drops the input.
     Input(fn(&mut SimWorld, NodeId, NodeInput) -> Option<NodeInput>),
-    /// Sees each output of the state machine before the network executes it. `None` drops it.
+    /// Intercepts each output before the network acts on it. Returning `None` drops the output.
     Output(fn(&mut SimWorld, NodeId, MembershipOutput) -> Option<MembershipOutput>),
-    /// Gives a node neither inputs nor time as soon as this function returns true for its state
-    /// machine.
+    /// Withholds inputs and timeouts from a node once the predicate holds for its state machine.
     FreezeWhen(fn(&Membership) -> bool),
 }
 
-/// The active hooks, and their state.
 #[derive(Debug, Default)]
 pub(crate) struct ActiveFaultHooks {
     list: Vec<FaultHook>,
-    /// The addresses that each run of a node has dialed.
+    /// The addresses dialed so far, by node and process number.
     dialed: BTreeSet<(NodeId, u32, SocketAddr)>,
 }
 
 impl Network {
-    /// Applies these hooks to all nodes from now on, in addition to the active hooks.
+    /// Installs hooks on all nodes, after any that are already active.
     pub(crate) fn add_fault_hooks(&mut self, list: &[FaultHook]) {
         self.world.fault_hooks.list.extend(list);
     }
 }
 
 impl SimWorld {
-    /// Returns the changed input for a node, or `None` if it is dropped.
+    /// Passes an input through the hooks, returning `None` if one of them drops it.
     pub(crate) fn apply_input_hooks(
         &mut self,
         node: NodeId,
@@ -80,8 +76,7 @@ impl SimWorld {
         Some(input)
     }
 
-    /// Returns the changed output of a node's state machine, or the next output if this one is
-    /// dropped.
+    /// Passes an output through the hooks. If they drop it, the next output is polled in its place.
     pub(crate) fn apply_output_hooks(
         &mut self,
         node: NodeId,
@@ -123,9 +118,9 @@ impl SimWorld {
     }
 }
 
-// Faults in the inputs of a state machine.
+// Input hooks.
 
-/// Drops all acks that arrive as datagrams.
+/// Drops acks received over UDP.
 pub(crate) fn drop_acks(_: &mut SimWorld, _: NodeId, input: NodeInput) -> Option<NodeInput> {
     let is_ack = matches!(
         input,
@@ -137,9 +132,10 @@ pub(crate) fn drop_acks(_: &mut SimWorld, _: NodeId, input: NodeInput) -> Option
     (!is_ack).then_some(input)
 }
 
-// Faults in the outputs of a state machine.
+// Output hooks.
 
-/// Forges acks and open ports for members that do not run. This works only without TLS.
+/// Answers pings and port checks on behalf of members that aren't running. Requires TLS to be
+/// disabled.
 pub(crate) fn forge_acks_for_dead(
     world: &mut SimWorld,
     node: NodeId,
@@ -204,7 +200,6 @@ fn forged_ack(world: &SimWorld, node: NodeId, ping: &[u8]) -> Option<Vec<u8>> {
     Some(ack)
 }
 
-/// Sends no requests for metadata.
 pub(crate) fn drop_metadata_requests(
     _: &mut SimWorld,
     _: NodeId,
@@ -213,7 +208,6 @@ pub(crate) fn drop_metadata_requests(
     (!matches!(request_of(&output), Some(Request::WantMetadata(_)))).then_some(output)
 }
 
-/// Returns the request that an output sends, if it sends one.
 const fn request_of(output: &MembershipOutput) -> Option<&Request> {
     match output {
         MembershipOutput::Send(_, Frame::Request { request, .. }) => Some(request),
@@ -221,7 +215,6 @@ const fn request_of(output: &MembershipOutput) -> Option<&Request> {
     }
 }
 
-/// Sends no requests for indirect probes.
 pub(crate) fn drop_ping_reqs(
     _: &mut SimWorld,
     _: NodeId,
@@ -236,8 +229,8 @@ pub(crate) fn drop_ping_reqs(
     (!is_request).then_some(output)
 }
 
-/// Hides from each member that others suspect it or have declared it dead, so that it cannot
-/// refute.
+/// Keeps members from learning that they've been suspected or declared dead, so they can't refute
+/// it.
 pub(crate) fn hide_accusations(
     world: &mut SimWorld,
     node: NodeId,
@@ -248,8 +241,8 @@ pub(crate) fn hide_accusations(
             (!accuses_recipient(payload)).then_some(output)
         }
         MembershipOutput::Send(_, Frame::Body(body)) => (!accuses(body, None)).then_some(output),
-        // A node replies to the probe of a dead member with the accusation and a probe of its own.
-        // Two nodes that see each other as dead, and never refute, would do that without a pause.
+        // A node answers a dead member's probe with the accusation and a probe of its own. Two
+        // nodes that consider each other dead and never refute would keep this up forever.
         MembershipOutput::Send(
             link,
             Frame::Request {
@@ -278,13 +271,12 @@ pub(crate) fn hide_accusations(
     }
 }
 
-/// Returns whether a datagram accuses the member that it goes to.
 pub(crate) fn accuses_recipient(payload: &[u8]) -> bool {
     let datagram = datagram::parse(payload).ok();
     datagram.is_some_and(|datagram| accuses(datagram.body, Some(datagram.header.recipient)))
 }
 
-/// Returns whether a body accuses this member, or any member if there is `None`.
+/// Returns `true` if `body` accuses `member`, or accuses anyone when `member` is `None`.
 fn accuses(body: &[u8], member: Option<&str>) -> bool {
     GossipBody::decode(body)
         .ok()
@@ -297,7 +289,7 @@ fn accuses(body: &[u8], member: Option<&str>) -> bool {
         })
 }
 
-/// Changes the metadata of the first node every ten seconds.
+/// Changes the first node's metadata every ten seconds.
 pub(crate) fn change_metadata_forever(
     world: &mut SimWorld,
     node: NodeId,
@@ -313,11 +305,11 @@ pub(crate) fn change_metadata_forever(
     let mood = Some(since.as_micros().to_string().into_bytes());
     let changed = process.membership.set_metadata(now, "mood", mood);
     changed.expect("a few bytes have room");
-    // The node has more outputs before it waits.
+    // Drop the `Wait`, since the change has queued more outputs.
     None
 }
 
-/// Passes no updates on, neither by gossip nor by sync. This works only without TLS.
+/// Stops updates from spreading by gossip or sync. Requires TLS to be disabled.
 pub(crate) fn drop_gossip_updates(
     _: &mut SimWorld,
     _: NodeId,
@@ -340,7 +332,7 @@ pub(crate) fn drop_gossip_updates(
     }
 }
 
-/// Returns a plaintext datagram without its updates, or `None` if nothing else is in it.
+/// Strips the updates from a plaintext datagram, returning `None` if that leaves it empty.
 fn without_updates(payload: &[u8]) -> Option<Vec<u8>> {
     let Datagram { header, body, .. } = datagram::parse(payload).ok()?;
     assert!(!header.is_tagged, "a plaintext node");
@@ -366,7 +358,6 @@ pub(crate) fn leave_silently(
     (!is_leaving || !sends).then_some(output)
 }
 
-/// Sends no probes over connections.
 pub(crate) fn drop_tcp_probes(
     _: &mut SimWorld,
     _: NodeId,
@@ -375,7 +366,7 @@ pub(crate) fn drop_tcp_probes(
     (request_of(&output) != Some(&Request::Ping)).then_some(output)
 }
 
-/// Dials each contact point once, and never again dials a member that was lost.
+/// Allows only one dial per contact point, and none to members that have been lost.
 pub(crate) fn disable_redial(
     world: &mut SimWorld,
     node: NodeId,
@@ -411,7 +402,7 @@ pub(crate) fn disable_redial(
     })
 }
 
-/// Claims in every hello that the node belongs to the cluster of the first node.
+/// Rewrites every hello to claim the first node's cluster origin.
 pub(crate) fn claim_first_cluster_origin(
     world: &mut SimWorld,
     _: NodeId,
@@ -427,7 +418,7 @@ pub(crate) fn claim_first_cluster_origin(
     Some(MembershipOutput::Send(link, Frame::Hello { hello, proof }))
 }
 
-/// Refuses all connections that only test whether a process listens.
+/// Answers every port check as if nothing were listening.
 pub(crate) fn refuse_port_checks(
     world: &mut SimWorld,
     node: NodeId,
@@ -440,7 +431,7 @@ pub(crate) fn refuse_port_checks(
     None
 }
 
-/// Hides the deaths of members from the application.
+/// Hides member deaths from the application.
 pub(crate) fn drop_death_events(
     _: &mut SimWorld,
     _: NodeId,
@@ -449,7 +440,7 @@ pub(crate) fn drop_death_events(
     (!matches!(output, MembershipOutput::Event(Event::MemberDied { .. }))).then_some(output)
 }
 
-/// Reports members that have left as dead to the application.
+/// Tells the application that a member died when it actually left.
 pub(crate) fn report_left_as_dead(
     _: &mut SimWorld,
     _: NodeId,
@@ -478,7 +469,6 @@ pub(crate) fn send_tenfold(
     Some(output)
 }
 
-/// Cuts off every node that was started again.
 pub(crate) fn isolate_restarted_nodes(
     world: &mut SimWorld,
     node: NodeId,
@@ -498,7 +488,7 @@ pub(crate) fn isolate_restarted_nodes(
     }
 }
 
-/// Forwards datagrams that do not belong to the protocol to another node.
+/// Forwards invalid datagrams to another node.
 pub(crate) fn forward_garbage(
     world: &mut SimWorld,
     node: NodeId,

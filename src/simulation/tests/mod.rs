@@ -1,4 +1,8 @@
-//! Tests of the network's parts. Most use two nodes, links of 10 ms, and one fault at a time.
+//! Tests that run in virtual time, from single links of the simulated network up to clusters of
+//! complete nodes.
+//!
+//! This module holds their shared helpers. Most network tests use two nodes, 10 ms links and one
+//! fault at a time.
 
 mod api;
 mod detection;
@@ -23,13 +27,13 @@ use phalanx_time::Timestamp;
 
 const TEN_MS: Duration = Duration::from_millis(10);
 
-/// A link with a latency of 10 ms and no faults.
+/// A fault-free link with 10 ms of latency.
 const IDEAL_LINK: LinkConfig = LinkConfig {
     latency: Latency::constant(TEN_MS),
     ..LinkConfig::LAN
 };
 
-/// Returns options that record every packet, and with which connections give up after 3 s.
+/// Returns options that record every packet and time out connections after 3 s.
 fn options(link: LinkConfig) -> NetworkOptions {
     NetworkOptions {
         link,
@@ -39,7 +43,7 @@ fn options(link: LinkConfig) -> NetworkOptions {
     }
 }
 
-/// Returns two running nodes that do not know each other.
+/// Starts two nodes that don't know about each other.
 fn unjoined_pair(link: LinkConfig) -> (Network, [NodeId; 2]) {
     unjoined_pair_with(options(link))
 }
@@ -51,7 +55,7 @@ fn unjoined_pair_with(options: NetworkOptions) -> (Network, [NodeId; 2]) {
     (network, nodes)
 }
 
-/// Returns a cluster of plaintext nodes that all know each other.
+/// Starts a plaintext cluster and waits for it to form.
 fn formed(count: u32, options: NetworkOptions, seed: u64) -> (Network, Vec<NodeId>) {
     let mut network = Network::new(options, seed);
     let nodes = network.add_plain_nodes(count);
@@ -61,7 +65,7 @@ fn formed(count: u32, options: NetworkOptions, seed: u64) -> (Network, Vec<NodeI
     (network, nodes)
 }
 
-/// Adds nodes with certificates of one CA. They do not run yet.
+/// Adds nodes with certificates from a single CA, without starting them.
 fn with_tls(
     count: u32,
     options: NetworkOptions,
@@ -81,7 +85,7 @@ fn with_tls(
     (network, nodes)
 }
 
-/// Returns a validity that begins at the start of every run and lasts for this number of seconds.
+/// Returns a validity period of `seconds`, counted from the start of the run.
 fn valid_for(seconds: u64) -> CertValidity {
     CertValidity::lasting(NetworkOptions::default().start, secs(seconds))
 }
@@ -90,8 +94,8 @@ const fn secs(secs: u64) -> Duration {
     Duration::from_secs(secs)
 }
 
-/// Returns the median time of the runs with the seeds 1 to `count`, or with those that
-/// `PHALANX_SEEDS` chooses from them.
+/// Returns the median result of `run` over seeds 1 to `count`, or over those selected by
+/// `PHALANX_SEEDS`.
 fn median_time(count: u64, run: impl Fn(u64) -> Duration) -> Duration {
     let mut times: Vec<_> = seeds(1..=count).map(run).collect();
     times.sort_unstable();
@@ -99,14 +103,16 @@ fn median_time(count: u64, run: impl Fn(u64) -> Duration) -> Duration {
     times[times.len() / 2]
 }
 
-/// Returns the time by which the [`median_time`] to detect a silent host may miss its limit. It is
-/// zero if all `count` seeds run. With fewer, the phase of the probes does not average out.
+/// Returns how much slack to allow when checking the [`median_time`] to detect a silent host.
+///
+/// None is needed if all `count` seeds run, but with fewer seeds the probe phase doesn't average
+/// out.
 fn detection_tolerance(count: u64) -> Duration {
     let is_complete = seeds(1..=count).len() as u64 >= count;
     if is_complete { Duration::ZERO } else { secs(3) }
 }
 
-/// Returns when a node first reported this event.
+/// Returns when `node` first reported `event`.
 fn first_event_time(network: &Network, node: NodeId, event: &Event) -> Option<Timestamp> {
     network
         .transcript()

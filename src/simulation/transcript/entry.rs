@@ -1,5 +1,4 @@
-//! [`TranscriptEntry`]: one event of a run, as a value, so that reports and expectations need not
-//! parse text.
+//! Structured transcript entries, which save reports and expectations from having to parse text.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -16,150 +15,150 @@ use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_protocol::membership::QuorumStatus;
 use phalanx_time::Timestamp;
 
-/// One event of a run.
+/// A single event in a run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum TranscriptEntry {
-    /// A node changed the state of a member in its view. This is recorded with
-    /// [`TranscriptDetail::Views`] and more.
+    /// A member's state changed in a node's view. Only recorded at [`TranscriptDetail::Views`] or
+    /// above.
     Change(ObservedChange),
-    /// A node reported an event that changes no view.
+    /// A node reported an event that doesn't affect its view.
     Event {
-        /// The virtual time at which it happened.
+        /// When the event occurred, in virtual time.
         at: Timestamp,
         /// The node that reported the event.
         node: NodeId,
-        /// The event. It uses the names that members have in this transcript.
+        /// The event, with members named as they are in this transcript.
         event: Box<Event>,
     },
-    /// A fault begins or ends.
+    /// A fault began or ended.
     Fault {
-        /// The virtual time at which it happened.
+        /// When the fault began or ended, in virtual time.
         at: Timestamp,
-        /// The rule. It is the same at the begin and at the end.
+        /// The rule's id, which pairs the beginning of a fault with its end.
         fault: RuleId,
-        /// Tells whether the fault begins or ends.
+        /// Whether the fault began or ended.
         phase: FaultPhase,
     },
-    /// A program in a [`Testbed`](crate::Testbed) wrote a log line. The trace hash does not cover
-    /// it.
+    /// A program in a [`Testbed`](crate::Testbed) wrote a log line. Log lines aren't included in
+    /// the trace hash.
     Log {
-        /// The virtual time at which it happened.
+        /// When the line was logged, in virtual time.
         at: Timestamp,
-        /// The node in whose process the program runs, or `None` for the test itself.
+        /// The node whose process logged the line, or `None` for the test itself.
         node: Option<NodeId>,
-        /// The level, the message and the other fields.
+        /// The log level, message and any other fields.
         text: Box<str>,
     },
-    /// A node in a [`Testbed`](crate::Testbed) has a new quorum status.
+    /// The quorum status of a [`Testbed`](crate::Testbed) node changed.
     Quorum {
-        /// The virtual time at which it happened.
+        /// When the status changed, in virtual time.
         at: Timestamp,
-        /// The node whose status has changed.
+        /// The node whose status changed.
         node: NodeId,
-        /// The status that it has from now on.
+        /// The new status.
         status: QuorumStatus,
     },
-    /// A node was started, stopped or changed.
+    /// A node was started, stopped or modified.
     Node {
-        /// The virtual time at which it happened.
+        /// When the event occurred, in virtual time.
         at: Timestamp,
-        /// The node to which it happened.
+        /// The affected node.
         node: NodeId,
-        /// The new activity of the node, if it has changed.
+        /// The node's new process state, if it changed.
         activity: Option<ProcessState>,
         /// A description of the event.
         text: Box<str>,
     },
-    /// A packet was sent. This is recorded only with [`TranscriptDetail::Packets`].
+    /// A packet was sent. Only recorded at [`TranscriptDetail::Packets`].
     Sent(SentPacket),
-    /// A node refused another node, or was refused.
+    /// A node refused a peer or was refused by one.
     Refusal(RefusalEntry),
-    /// An invariant was violated. The run ended here.
+    /// An invariant was violated, which stopped the run.
     Violation {
-        /// The virtual time at which it happened.
+        /// When the violation occurred, in virtual time.
         at: Timestamp,
-        /// The invariant, the node and the member concerned.
+        /// Details of the violation.
         violation: Box<InvariantViolation>,
     },
 }
 
-/// The level of detail of a transcript. The trace hash always covers everything.
+/// Controls how much a transcript records. This has no effect on the trace hash.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum TranscriptDetail {
-    /// Faults, starts and ends of nodes, refusals and violations. These are a few lines for each
-    /// node.
+    /// Records faults, node starts and stops, refusals and violations, which amount to a few lines
+    /// per node.
     Events,
-    /// Also every change of every view. Their number grows with the square of the number of nodes,
-    /// and each takes 64 bytes.
+    /// Also records every view change. Each takes 64 bytes, and their number grows quadratically
+    /// with the cluster size.
     #[default]
     Views,
-    /// Also every packet.
+    /// Also records every packet.
     Packets,
 }
 
-/// A change of one member's state in the view of one node.
+/// A change to a member's state, as seen by one node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ObservedChange {
-    /// The virtual time at which it happened.
+    /// When the change occurred, in virtual time.
     pub at: Timestamp,
-    /// The node whose view has changed.
+    /// The node whose view changed.
     pub observer: NodeId,
-    /// The member whose state has changed.
+    /// The member whose state changed.
     pub subject: NodeId,
-    /// The state before, or `None` if the member was unknown.
+    /// The previous state, or `None` if the member was unknown.
     pub from: Option<MemberState>,
-    /// The present version and state.
+    /// The new version and state.
     pub to: MemberVersion,
-    /// The cause of the change.
+    /// What caused the change.
     pub cause: ChangeCause,
-    /// The node whose datagram or frame the observer had just received. `None` if the observer
-    /// acted on its own timer or on a command.
+    /// The sender of the datagram or frame that triggered the change, or `None` if it was triggered
+    /// by a timer or a command.
     pub reported_by: Option<NodeId>,
 }
 
-/// The cause of a change in a view.
+/// Why a member's state changed in a view.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ChangeCause {
-    /// Another member suspects it. `None` stands for a member that is not a node of the simulation.
+    /// The member was accused by the given node, or by one outside the simulation if `None`.
     Accused(Option<NodeId>),
-    /// Another member has declared it dead.
+    /// Another node declared the member dead.
     DeclaredDead(Option<NodeId>),
-    /// It has joined. It was unknown, dead or left before.
+    /// The member joined after being unknown, dead or departed.
     Joined,
-    /// It has left.
+    /// The member left the cluster.
     Left,
-    /// It did not ack the observer's own probe.
+    /// The member didn't ack the observer's own probe.
     ProbeFailed,
-    /// It refuted a suspicion with a higher incarnation.
+    /// The member refuted a suspicion by raising its incarnation.
     Refuted,
-    /// A later generation replaced it.
+    /// The member was replaced by a later generation.
     Replaced,
-    /// The observer's own suspicion has expired.
+    /// The observer's own suspicion expired.
     SuspicionExpired,
-    /// Its record has changed: another version, address or metadata.
+    /// The member's version, address or metadata changed.
     Updated,
 }
 
-/// The activity of a node.
+/// The state of a node's process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
 #[non_exhaustive]
 pub enum ProcessState {
-    /// No process is running.
+    /// The process isn't running.
     Down,
-    /// Its process is paused.
+    /// The process is paused.
     Paused,
-    /// Its process is running.
+    /// The process is running.
     Up,
 }
 
-/// The start or the end of a fault.
+/// Whether a fault is beginning or ending.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum FaultPhase {
     /// The fault begins.
     Begins {
-        /// The nodes that the fault affects. An empty list stands for the whole network.
+        /// The affected nodes. An empty list means the whole network.
         nodes: Box<[NodeId]>,
         /// A description of the fault.
         text: Box<str>,
@@ -168,18 +167,18 @@ pub enum FaultPhase {
     Ends,
 }
 
-/// A packet that was sent.
+/// A record of a packet being sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SentPacket {
-    /// The virtual time at which it was sent.
+    /// When the packet was sent, in virtual time.
     pub at: Timestamp,
-    /// The node that has sent it.
+    /// The sender.
     pub from: NodeId,
-    /// The node to which it is addressed.
+    /// The intended recipient.
     pub to: NodeId,
-    /// The kind of the packet.
+    /// The type of packet.
     pub kind: PacketKind,
-    /// The length of its payload, in bytes.
+    /// The payload length in bytes.
     pub len: usize,
     /// Whether and when the packet arrives.
     pub outcome: PacketOutcome,
@@ -188,39 +187,39 @@ pub struct SentPacket {
 /// Whether and when a packet arrives.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PacketOutcome {
-    /// It arrives after this time.
+    /// The packet arrives after the given delay.
     Arrives(Duration),
-    /// It arrives twice, after these times.
+    /// The packet is duplicated, and the copies arrive after the given delays.
     ArrivesTwice(Duration, Duration),
-    /// It never arrives.
+    /// The packet never arrives.
     Lost,
-    /// It waits for a cut to end.
+    /// The packet is held back until its path is restored.
     Held,
 }
 
-/// A node refused another node, or was refused.
+/// A record of a node refusing a peer or being refused by one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RefusalEntry {
-    /// The virtual time at which it happened.
+    /// When the refusal occurred, in virtual time.
     pub at: Timestamp,
-    /// The node that reports the refusal.
+    /// The node that reported the refusal.
     pub node: NodeId,
-    /// The other node, if there is one at that address.
+    /// The node at the peer's address, if any.
     pub peer: Option<NodeId>,
-    /// The address of the other node.
+    /// The peer's address.
     pub addr: SocketAddr,
     /// Why the connection was refused.
     pub code: RefusalCode,
-    /// The reason of a failed dial-back.
+    /// The underlying cause, if a dial-back failed.
     pub cause: Option<RefusalCode>,
-    /// Tells which node refused the other, and at which step.
+    /// Which side refused, and at what stage.
     pub kind: RefusalKind,
 }
 
-/// The node that refused, and the step at which it did.
+/// Which side issued a refusal, and at what stage.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RefusalKind {
-    /// The peer did not let the node join.
+    /// The peer refused to let the node join.
     Join,
     /// The node refused the peer's connection.
     ByNode,
@@ -239,7 +238,7 @@ impl PacketOutcome {
 }
 
 impl TranscriptEntry {
-    /// Returns the time of the event.
+    /// Returns when the event occurred.
     #[must_use]
     pub const fn at(&self) -> Timestamp {
         match self {
@@ -256,5 +255,5 @@ impl TranscriptEntry {
     }
 }
 
-// These limits matter because a run of a thousand nodes writes a million entries.
+// Entry size matters, since a run with a thousand nodes produces a million entries.
 const _: () = assert!(size_of::<ObservedChange>() <= 64 && size_of::<TranscriptEntry>() <= 80);

@@ -1,9 +1,9 @@
-//! [`TraceHash`]: one number that depends on all events of a run.
+//! Hashes all the events in a run into a single number.
 
 use phalanx_time::Timestamp;
 
-/// A running hash, which processes eight bytes per step. It is fast and the same on every machine,
-/// but it gives no protection against an attacker.
+/// A running hash that consumes eight bytes at a time. It is fast and platform-independent, but not
+/// cryptographically secure.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct TraceHash(u64);
 
@@ -12,7 +12,7 @@ impl TraceHash {
         self.0
     }
 
-    /// Adds an event of `node` at a time. Each kind of event has a fixed count of numbers.
+    /// Hashes an event. `numbers` must always have the same length for a given `kind`.
     pub(super) fn add(&mut self, at: Timestamp, kind: TraceEventKind, node: u64, numbers: &[u64]) {
         self.step(at.as_micros());
         self.step(kind as u64);
@@ -22,7 +22,6 @@ impl TraceHash {
         }
     }
 
-    /// Adds text.
     pub(super) fn add_text(&mut self, text: &str) {
         self.step(text.len() as u64);
         let (words, rest) = text.as_bytes().as_chunks::<8>();
@@ -35,15 +34,14 @@ impl TraceHash {
     }
 
     const fn step(&mut self, word: u64) {
-        // The odd constant is 2^64 divided by the golden ratio. The rotation moves its high bits
-        // down again.
+        // The odd multiplier is 2^64 divided by the golden ratio. Rotating mixes the high bits back
+        // into the low ones.
         self.0 = (self.0 ^ word)
             .wrapping_mul(0x9e37_79b9_7f4a_7c15)
             .rotate_left(29);
     }
 }
 
-/// The kind of an event.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum TraceEventKind {
     Change = 1,

@@ -1,12 +1,12 @@
-//! [`Transcript`]: the events of a run, in order, and the trace hash. Equal runs have the same
-//! hash.
+//! Records what happened during a run.
 //!
-//! Each [`TranscriptEntry`] is a value, and [`Transcript`] prints them as text.
-//! [`TranscriptDetail`] decides which entries are recorded.
+//! A [`Transcript`] is an ordered list of [`TranscriptEntry`] values that can also be printed as
+//! text. [`TranscriptDetail`] controls which entries are kept.
 //!
-//! The trace hash covers every entry, even if it is not recorded. It also covers the time,
-//! recipient, kind and length of every packet that reached a node. It does not cover payloads,
-//! because some keys make random signatures.
+//! Each transcript also has a trace hash, which is the same for identical runs. The hash covers
+//! entries whether or not they are kept, as well as the time, recipient, kind and length of every
+//! delivered packet. It excludes log lines, and also payloads, since some key types produce
+//! randomised signatures.
 
 mod entry;
 mod hash;
@@ -26,7 +26,9 @@ use phalanx_gossip::event::Event;
 use phalanx_gossip::member::MemberId;
 use phalanx_time::Timestamp;
 
-/// The events of a run. It prints as text, with one line for each entry.
+/// An ordered record of the events in a run.
+///
+/// The `Display` implementation prints one line per entry.
 #[derive(Clone, Debug)]
 pub struct Transcript {
     seed: u64,
@@ -55,13 +57,12 @@ impl Transcript {
         self.names.push(name.clone());
     }
 
-    /// Changes the name of a node, also in earlier entries.
+    /// Renames a node, including in existing entries.
     pub(super) fn rename(&mut self, node: NodeId, name: MemberId) {
         self.names[node.index()] = name;
     }
 
-    /// Adds an entry that is recorded at any level of detail. The hash covers its text, and
-    /// therefore all its fields.
+    /// Adds an entry that is kept at every detail level. Hashing its text covers all of its fields.
     pub(super) fn push(&mut self, entry: TranscriptEntry) {
         let text = self.format_entry(&entry);
         self.hash.add(entry.at(), TraceEventKind::Text, 0, &[]);
@@ -69,8 +70,10 @@ impl Transcript {
         self.entries.push(entry);
     }
 
-    /// Adds an event that changes no view. If the event concerns a member, `about` is that member's
-    /// node, because the transcript may use another name for it.
+    /// Adds an event that doesn't affect any view.
+    ///
+    /// `about` is the node that the event refers to, if any, since the transcript may know it by a
+    /// different name.
     pub(super) fn record_event(
         &mut self,
         at: Timestamp,
@@ -87,7 +90,7 @@ impl Transcript {
         self.push(TranscriptEntry::Event { at, node, event });
     }
 
-    /// Adds an event of a node, and its new activity if that has changed.
+    /// Adds a node event, along with the node's new process state if it changed.
     pub(super) fn record_node_event(
         &mut self,
         at: Timestamp,
@@ -120,20 +123,20 @@ impl Transcript {
         }
     }
 
-    /// Adds a log line. The hash does not cover it, because it may contain random keys.
+    /// Adds a log line. It isn't hashed because it may contain random keys.
     pub(super) fn record_log(&mut self, at: Timestamp, node: Option<NodeId>, text: &str) {
         let text = text.into();
         self.entries.push(TranscriptEntry::Log { at, node, text });
     }
 
-    /// Adds a packet that was sent. The hash covers it when it arrives.
+    /// Adds a sent packet. Packets are only hashed on arrival.
     pub(super) fn record_sent(&mut self, sent: SentPacket) {
         if self.detail >= TranscriptDetail::Packets {
             self.entries.push(TranscriptEntry::Sent(sent));
         }
     }
 
-    /// Counts a packet that reached a node.
+    /// Adds a delivered packet to the hash.
     pub(super) fn record_delivery(
         &mut self,
         at: Timestamp,
@@ -146,42 +149,44 @@ impl Transcript {
             .add(at, TraceEventKind::Delivery, node.0.into(), &numbers);
     }
 
-    /// Returns the seed of the run.
+    /// Returns the run's seed.
     #[must_use]
     pub const fn seed(&self) -> u64 {
         self.seed
     }
 
-    /// Returns the start of the run. The times in a printed transcript count from here.
+    /// Returns when the run started. Printed times are relative to this.
     #[must_use]
     pub const fn start(&self) -> Timestamp {
         self.start
     }
 
-    /// Returns the time that has passed since the start of the run.
+    /// Returns the time from the start of the run to `at`.
     #[must_use]
     pub const fn elapsed(&self, at: Timestamp) -> Duration {
         at.saturating_since(self.start)
     }
 
-    /// Returns the events so far, in order.
+    /// Returns the entries recorded so far, in order.
     #[must_use]
     pub fn entries(&self) -> &[TranscriptEntry] {
         &self.entries
     }
 
-    /// Returns the number of changes of views, including those that are not recorded.
+    /// Returns the total number of view changes, including any that weren't recorded.
     #[must_use]
     pub const fn changes_len(&self) -> u64 {
         self.changes_len
     }
 
-    /// Returns the changes of views, in order. There are none below [`TranscriptDetail::Views`].
+    /// Iterates over the view changes in order. Changes are only recorded at
+    /// [`TranscriptDetail::Views`] or above.
     pub fn changes(&self) -> impl Iterator<Item = &ObservedChange> {
         self.changes_since(0)
     }
 
-    /// Returns the same changes, but skips the first `skip` values of [`Transcript::entries`].
+    /// Iterates over the view changes that follow the first `skip` items of
+    /// [`Transcript::entries`].
     pub fn changes_since(&self, skip: usize) -> impl Iterator<Item = &ObservedChange> {
         let entries = self.entries.get(skip..).unwrap_or_default();
         entries.iter().filter_map(|entry| match entry {
@@ -190,19 +195,17 @@ impl Transcript {
         })
     }
 
-    /// Returns the trace hash, a number that depends on all events so far. Equal runs have the same
-    /// hash on every machine.
+    /// Returns a hash of all events so far. Identical runs produce the same hash on every machine.
     #[must_use]
     pub const fn trace_hash(&self) -> u64 {
         self.hash.get()
     }
 
-    /// Returns the names of all nodes, in the order in which they were added.
+    /// Returns the node names in the order the nodes were added.
     pub fn names(&self) -> impl ExactSizeIterator<Item = &str> {
         self.names.iter().map(MemberId::as_str)
     }
 
-    /// Returns the node with this name.
     pub(super) fn find(&self, name: &str) -> Option<NodeId> {
         let mut nodes = (0..).map(NodeId).zip(self.names());
         nodes.find_map(|(node, known)| (known == name).then_some(node))
@@ -212,11 +215,11 @@ impl Transcript {
         &self.names[node.index()]
     }
 
-    /// Returns the name of a node in this transcript.
+    /// Returns the name this transcript uses for `node`.
     ///
     /// # Panics
     ///
-    /// If the node belongs to another network.
+    /// Panics if `node` belongs to another network.
     #[must_use]
     pub fn name_of(&self, node: NodeId) -> &str {
         self.names[node.index()].as_str()

@@ -1,4 +1,4 @@
-//! A transcript as text. Each entry is one line with the time, the node and the event.
+//! Formats transcripts as text, with one line per entry giving the time, node and event.
 
 use std::fmt;
 
@@ -22,7 +22,7 @@ impl fmt::Display for Transcript {
 }
 
 impl Transcript {
-    /// Returns the line of an entry.
+    /// Formats an entry as a single line.
     #[must_use]
     pub fn format_entry(&self, entry: &TranscriptEntry) -> String {
         let elapsed = self.elapsed(entry.at());
@@ -69,8 +69,8 @@ impl Transcript {
             Some(sender) => format!(" (reported by {})", self.name_of(sender)),
             None => String::new(),
         };
-        // A generation is shown as the time at which it began, because its number is that time in
-        // milliseconds.
+        // A generation number is a timestamp in milliseconds, so show it as the time the generation
+        // began.
         let began = self.elapsed(Timestamp::from_millis(change.to.generation.get()));
         format!(
             "{}: {} was {}, is {} (incarnation {}, begun at {:.3} s), {cause}{reported_by}",
@@ -121,7 +121,7 @@ impl Transcript {
 
 fn format_event(event: &Event) -> String {
     let details = event.details();
-    // The line begins with the name of the node.
+    // The line already starts with the node's name.
     let mut text = details
         .text
         .strip_prefix("this node ")

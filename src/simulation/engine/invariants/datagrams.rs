@@ -1,4 +1,4 @@
-//! Checks of datagrams that leave a node or reach one.
+//! Checks on incoming and outgoing datagrams.
 
 use std::net::SocketAddr;
 
@@ -9,7 +9,6 @@ use crate::model::violation::{Invariant, InvariantFailure};
 use phalanx_gossip::swim::GossipBodyError;
 use phalanx_protocol::membership::DatagramError;
 
-/// Checks that a datagram is no longer than the agreed limit.
 pub(super) fn datagrams_respect_size_limit(
     len: usize,
     len_max: usize,
@@ -19,7 +18,7 @@ pub(super) fn datagrams_respect_size_limit(
     })
 }
 
-/// Checks that a datagram goes to an address where another node is or was.
+/// Checks that a datagram is addressed to another node's current or former address.
 pub(super) fn recipient_is_other_node(
     hosts: &HostTable,
     from: NodeId,
@@ -35,8 +34,8 @@ pub(super) fn recipient_is_other_node(
     })
 }
 
-/// Checks that a node replies to a refused datagram with no more bytes than it received. `budget`
-/// is the number of bytes that it may still send.
+/// Checks that the reply to a refused datagram is no larger than the datagram itself. `budget`
+/// tracks how many bytes remain.
 pub(super) fn no_amplification(budget: &mut usize, len: usize) -> Result<(), InvariantFailure> {
     Invariant::NoAmplification.require(len <= *budget, || {
         let expected = format!("at most {budget} bytes more in reply to a refused datagram");
@@ -46,8 +45,8 @@ pub(super) fn no_amplification(budget: &mut usize, len: usize) -> Result<(), Inv
     Ok(())
 }
 
-/// Checks that a refused datagram changes no view. A malformed datagram may change it, because the
-/// updates before the malformed one count.
+/// Checks that a refused datagram left the view unchanged. Malformed datagrams are exempt because
+/// updates before the malformed one are still applied.
 pub(super) fn refused_datagrams_change_nothing(
     result: Result<(), DatagramError>,
     before: u64,
@@ -61,15 +60,17 @@ pub(super) fn refused_datagrams_change_nothing(
     }
 }
 
-/// Checks that the sender has admitted every recipient of its datagrams. This check runs after the
-/// sender has reported all its events. The result names the node that is now at the address.
+/// Checks that the sender has admitted all of its recipients.
+///
+/// This runs after the sender has reported all its events. A failure names the address's current
+/// owner.
 pub(super) fn datagrams_go_to_members_only(
     hosts: &HostTable,
     views: &ObservedViews,
     from: NodeId,
     mut recipients: impl Iterator<Item = SocketAddr>,
 ) -> Result<(), InvariantFailure> {
-    // An address belongs to a member if any node that has or had it is a member.
+    // Accept the address if any of its current or former owners is a member.
     let is_member = |node: NodeId| views.state(from, node).is_some();
     let is_non_member = |to: &SocketAddr| !hosts.nodes_ever_at(*to).any(is_member);
     match recipients.find(is_non_member) {

@@ -1,4 +1,4 @@
-//! Checks that a network recovers after its faults have ended.
+//! Checks that the cluster recovers once all faults have ended.
 
 use std::time::Duration;
 
@@ -10,23 +10,24 @@ use crate::transcript::Transcript;
 use phalanx_gossip::member::{MemberState, MemberVersion};
 use phalanx_protocol::membership::{MemberMetadata, Membership};
 
-/// The highest score of local health that late acks alone cause.
+/// The highest local health score that late acks alone can cause.
 const LATE_ACKS_SCORE_MAX: u32 = 2;
 
-/// The time that a network has to recover, and the nodes that belong together.
+/// Options for checking that a network recovers from its faults.
 #[derive(Clone, Debug)]
 pub struct RecoveryOptions {
-    /// The network must recover within this time.
+    /// How long the network may take to recover.
     pub timeout: Duration,
-    /// All views must then stay unchanged for this time.
+    /// How long all views must remain unchanged after recovering.
     pub stable_for: Duration,
-    /// The nodes that belong together. `None` stands for all running nodes that have the same
-    /// cluster name and security mode, and whose contact points lead to each other.
+    /// The groups of nodes that are expected to form a cluster.
+    ///
+    /// If `None`, nodes are grouped together when they share a cluster name and security mode and
+    /// are connected through their contact points.
     pub groups: Option<Vec<Vec<NodeId>>>,
 }
 
-/// Returns the groups of nodes that become one cluster, because their contact points lead to each
-/// other.
+/// Groups nodes into the clusters they should form, based on their settings and contact points.
 pub(crate) fn compatible_groups(hosts: &HostTable) -> Vec<Vec<NodeId>> {
     let mut groups: Vec<Vec<NodeId>> = Vec::new();
     for node in hosts.nodes() {
@@ -40,8 +41,8 @@ pub(crate) fn compatible_groups(hosts: &HostTable) -> Vec<Vec<NodeId>> {
     groups
 }
 
-/// Checks whether the network has recovered. Returns the first violated invariant, and the node
-/// that violates it.
+/// Checks whether the network has recovered, returning the first failure and the offending node if
+/// not.
 pub(crate) fn check(
     hosts: &HostTable,
     views: &ObservedViews,
@@ -56,7 +57,7 @@ pub(crate) fn check(
     Ok(())
 }
 
-/// Checks the view that one node has of the nodes in its group.
+/// Checks one node's view of its group.
 fn check_view(
     hosts: &HostTable,
     views: &ObservedViews,
@@ -87,8 +88,8 @@ fn check_view(
     gossip_queue_empties(swim.queue().len())
 }
 
-/// Checks that views that agree stay unchanged. `before` is the number of changes at the time when
-/// they agreed.
+/// Checks that views haven't changed since they converged. `before` is the change count at that
+/// point.
 pub(crate) fn views_stay_stable(
     transcript: &Transcript,
     before: u64,
@@ -105,8 +106,8 @@ pub(crate) fn views_stay_stable(
     })
 }
 
-/// Checks that a running node is seen as alive in its own latest version, and in no earlier
-/// generation.
+/// Checks that a running node is seen as alive at its latest version, reporting a stale generation
+/// separately.
 fn views_converge(
     seen: Option<MemberVersion>,
     actual: MemberVersion,
@@ -122,7 +123,7 @@ fn views_converge(
     Err(invariant.failure(actual.to_string(), seen))
 }
 
-/// Checks that a node knows the latest metadata of another running node in its group.
+/// Checks that `observer` has `owner`'s latest metadata.
 fn metadata_converges(observer: &Membership, owner: &Membership) -> Result<(), InvariantFailure> {
     let id = owner.local().id();
     let published = owner.metadata(id);
@@ -134,7 +135,7 @@ fn metadata_converges(observer: &Membership, owner: &Membership) -> Result<(), I
     Invariant::MetadataConverges.require(published == seen, || (shown(published), shown(seen)))
 }
 
-/// Checks that a view has no two live members at one address.
+/// Checks that no two live members in a view share an address.
 fn live_addresses_are_unique(membership: &Membership) -> Result<(), InvariantFailure> {
     let live = membership
         .members()
@@ -152,7 +153,7 @@ fn live_addresses_are_unique(membership: &Membership) -> Result<(), InvariantFai
     }
 }
 
-/// Checks that a node that does not run is not seen as live.
+/// Checks that a stopped node is no longer seen as live.
 fn crashes_are_detected(state: Option<MemberState>) -> Result<(), InvariantFailure> {
     let is_live = state.is_some_and(MemberState::is_live);
     Invariant::CrashesAreDetected.require(!is_live, || {
@@ -161,8 +162,8 @@ fn crashes_are_detected(state: Option<MemberState>) -> Result<(), InvariantFailu
     })
 }
 
-/// Checks that the score of local health is back at 0. If a round trip exceeds the probe timeout,
-/// late acks raise the score on purpose.
+/// Checks that the local health score has returned to 0. Some leeway is allowed when round trips
+/// exceed the probe timeout, since late acks raise the score by design.
 fn local_health_recovers(score: u32, has_late_acks: bool) -> Result<(), InvariantFailure> {
     let max = if has_late_acks {
         LATE_ACKS_SCORE_MAX
@@ -174,7 +175,6 @@ fn local_health_recovers(score: u32, has_late_acks: bool) -> Result<(), Invarian
     })
 }
 
-/// Checks that no update is still waiting to be sent.
 fn gossip_queue_empties(waiting: usize) -> Result<(), InvariantFailure> {
     Invariant::GossipQueueEmpties.require(waiting == 0, || {
         ("no queued updates", format!("{waiting} updates"))

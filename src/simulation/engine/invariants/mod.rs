@@ -1,10 +1,9 @@
-//! The invariants, which must hold in every run.
+//! Checks the invariants that must hold in every run.
 //!
-//! Each [`Invariant`](crate::Invariant) is checked by a function of the same name. The
-//! [`InvariantChecker`] owns the state of the checks, calls them, and stops the run at the first
-//! [`InvariantViolation`](crate::InvariantViolation). Most checks look only at the latest change.
-//! Whole views are checked one node at a time. Mutation tests show that each invariant detects a
-//! known bug.
+//! Each [`Invariant`](crate::Invariant) is checked by a function of the same name, and the
+//! [`InvariantChecker`] stops the run at the first [`InvariantViolation`](crate::InvariantViolation).
+//! To stay fast, most checks only examine the latest change, while whole views are audited one node
+//! at a time. Mutation tests confirm that each invariant detects a known bug.
 //!
 //! | checked | invariants |
 //! |---|---|

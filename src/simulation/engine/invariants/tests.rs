@@ -1,7 +1,8 @@
-//! Tests that every invariant fails for a known cause, and that none fails without a cause.
+//! Tests that each invariant catches a known bug and never fails without one.
 //!
-//! Most causes are bugs that [`fault_injection`](crate::tests::fault_injection) injects between the
-//! state machines and the network. The others need a `FaultSwitch` inside the state machine.
+//! Most bugs are injected between the state machines and the network by
+//! [`fault_injection`](crate::tests::fault_injection). The rest need a `FaultSwitch` inside the
+//! state machine.
 
 use std::time::Duration;
 
@@ -34,11 +35,11 @@ use phalanx_test_support::seeds;
 
 const SECOND: Duration = Duration::from_secs(1);
 
-/// The events of a run. It returns the first violation as an error.
+/// Drives a run, returning the first violation as an error.
 type FaultWorkload = fn(&mut Network) -> Result<(), InvariantViolation>;
 
-/// Seven nodes live through loss, a crash and a restart, a pause, a partition that heals, a member
-/// that leaves, another restart and another crash.
+/// Puts seven nodes through loss, a crash and restart, a pause, a temporary partition, a leave, and
+/// another restart and crash.
 fn mixed_faults(network: &mut Network) -> Result<(), InvariantViolation> {
     let nodes = add_nodes(network, 7, |_| {});
     network.start_all();
@@ -63,8 +64,7 @@ fn mixed_faults(network: &mut Network) -> Result<(), InvariantViolation> {
     heal_and_check(network)
 }
 
-/// Four nodes publish metadata. One of them changes its metadata while it is in another part of the
-/// network.
+/// Four nodes publish metadata, and one of them changes it during a partition.
 fn metadata_during_partition(network: &mut Network) -> Result<(), InvariantViolation> {
     let nodes = add_nodes(network, 4, |_| {});
     network.start_all();
@@ -79,7 +79,7 @@ fn metadata_during_partition(network: &mut Network) -> Result<(), InvariantViola
     heal_and_check(network)
 }
 
-/// One of four nodes changes its metadata so fast that older metadata overtake newer ones.
+/// One of four nodes changes its metadata so quickly that updates arrive out of order.
 fn rapid_metadata_changes(network: &mut Network) -> Result<(), InvariantViolation> {
     let nodes = add_nodes(network, 4, |_| {});
     network.start_all();
@@ -97,8 +97,8 @@ fn set_metadata(network: &mut Network, node: NodeId, key: &str, value: Option<&s
     result.unwrap().unwrap();
 }
 
-/// The contact point is gone for good, and a partition divides the others for longer than their
-/// tombstones exist.
+/// The contact point goes down for good, then a partition splits the remaining nodes until their
+/// tombstones have expired.
 fn long_partition(network: &mut Network) -> Result<(), InvariantViolation> {
     let nodes = add_nodes(network, 7, |_| {});
     network.start_all();
@@ -110,7 +110,7 @@ fn long_partition(network: &mut Network) -> Result<(), InvariantViolation> {
     heal_and_check(network)
 }
 
-/// Forty nodes start at once, with datagrams of the shortest length.
+/// Forty nodes start simultaneously with the smallest allowed datagram size limit.
 fn mass_join(network: &mut Network) -> Result<(), InvariantViolation> {
     add_nodes(network, 40, |options| {
         options.params.datagram_len_max = DATAGRAM_LEN_MIN;
@@ -119,7 +119,7 @@ fn mass_join(network: &mut Network) -> Result<(), InvariantViolation> {
     run(network, 20)
 }
 
-/// Three nodes are in one cluster. A fourth node of another cluster dials the first.
+/// A node from another cluster dials into a three-node cluster.
 fn two_clusters(network: &mut Network) -> Result<(), InvariantViolation> {
     add_nodes(network, 4, |options| {
         if options.local.id.as_str() == "3" {
@@ -131,7 +131,7 @@ fn two_clusters(network: &mut Network) -> Result<(), InvariantViolation> {
     run(network, 20)
 }
 
-/// A host vanishes, and another node comes back at its address.
+/// A host vanishes, and another node restarts at its address.
 fn address_reuse(network: &mut Network) -> Result<(), InvariantViolation> {
     let nodes = add_nodes(network, 5, |_| {});
     network.start_all();
@@ -142,7 +142,7 @@ fn address_reuse(network: &mut Network) -> Result<(), InvariantViolation> {
     heal_and_check(network)
 }
 
-/// A node receives a forged datagram of another cluster, which says that a member has left.
+/// A node receives a forged datagram from another cluster claiming that a member has left.
 fn forged_datagram(network: &mut Network) -> Result<(), InvariantViolation> {
     let nodes = add_nodes(network, 3, |_| {});
     network.start_all();
@@ -215,12 +215,12 @@ fn graceful_leave(network: &mut Network) -> Result<(), InvariantViolation> {
     network.start_all();
     run(network, 5)?;
     network.leave(nodes[2]);
-    // This is one long step, because the end of each step checks a whole view.
+    // Run this in one go, since every `run_for` call ends with a view audit.
     network.run_for(15 * SECOND)?;
     heal_and_check(network)
 }
 
-/// The first of three nodes is paused for a moment.
+/// The first of three nodes is briefly paused.
 fn short_pause(network: &mut Network) -> Result<(), InvariantViolation> {
     let nodes = add_nodes(network, 3, |_| {});
     network.start_all();
@@ -252,7 +252,7 @@ fn invariants_hold_without_injected_bugs() {
         short_pause,
     ];
     for workload in workloads {
-        // The injected bugs prove nothing if their seed fails without them.
+        // Injecting a bug proves nothing if the same seed also fails without it.
         assert_eq!(first_violation(&[], workload), None);
         for seed in seeds(1..=3) {
             let mut network = Network::new(NetworkOptions::default(), seed);
@@ -419,7 +419,7 @@ const FAULTS: &[(FaultHook, FaultWorkload, Invariant)] = {
     ]
 };
 
-/// The faults that only a state machine itself can have.
+/// Bugs that can only be injected inside the state machine.
 const CORE_FAULTS: &[(FaultSwitch, FaultWorkload, Invariant)] = &[
     (
         FaultSwitch::RefutationDropped,
@@ -476,7 +476,7 @@ fn every_invariant_has_mutation_test() {
     }
 }
 
-// Faults in the inputs of a state machine.
+// Bugs injected into a state machine's inputs.
 
 fn revert_to_earlier_generation(
     world: &mut SimWorld,
@@ -527,7 +527,7 @@ fn wake_too_early(world: &mut SimWorld, node: NodeId, input: NodeInput) -> Optio
     Some(input)
 }
 
-// Faults in the outputs of a state machine.
+// Bugs injected into a state machine's outputs.
 
 fn amplify_replies(
     world: &mut SimWorld,
@@ -541,7 +541,7 @@ fn amplify_replies(
     Some(output)
 }
 
-/// Declares members dead that another member suspects.
+/// Declares a member dead as soon as another member suspects it.
 fn kill_on_remote_suspicion(
     world: &mut SimWorld,
     node: NodeId,
@@ -565,7 +565,7 @@ fn declare_suspects_dead(
     declare_dead_too(world, node, output, Some(own))
 }
 
-/// Reports a suspected member as dead too. Either this node or the accuser is named as the cause.
+/// Follows each suspicion with a death, attributed to `killer` or else to the accuser.
 fn declare_dead_too(
     world: &mut SimWorld,
     node: NodeId,
@@ -581,7 +581,7 @@ fn declare_dead_too(
     Some(MembershipOutput::Event(died))
 }
 
-/// Sends no ping to a member that it accuses.
+/// Drops pings that accuse their recipient.
 fn drop_pings_to_suspects(
     _: &mut SimWorld,
     _: NodeId,
@@ -755,7 +755,7 @@ fn send_datagrams_to_self(
     })
 }
 
-// The conditions under which a state machine gets neither inputs nor time.
+// Conditions for freezing a state machine, cutting it off from inputs and timers.
 
 fn has_tombstone(core: &Membership) -> bool {
     core.members().any(|member| !member.state().is_live())
@@ -773,13 +773,13 @@ fn is_unhealthy(core: &Membership) -> bool {
     core.swim().prober().awareness() > 0
 }
 
-/// Returns whether a state machine sees this number of members as alive, itself included.
+/// Returns whether a state machine sees exactly `members` live members, including itself.
 fn has_live_members(core: &Membership, members: usize) -> bool {
     core.swim().view().live_len() == members
 }
 
-/// Returns all changes of views while a node crashes. The wall clock of another node jumps if
-/// `jumps` is true.
+/// Returns the view changes caused by a crash. If `jumps` is set, another node's wall clock jumps
+/// first.
 fn view_changes(seed: u64, jumps: bool) -> Vec<ObservedChange> {
     let mut network = Network::new(NetworkOptions::default(), seed);
     let nodes = add_nodes(&mut network, 5, |_| {});
@@ -797,7 +797,7 @@ fn view_changes(seed: u64, jumps: bool) -> Vec<ObservedChange> {
 
 #[test]
 fn wall_clock_jump_changes_no_view() {
-    // The node pings all members after a jump, which shifts the random delays of later packets.
+    // A node pings all members after a clock jump, which shifts the random delays of later packets.
     let without_times = |mut changes: Vec<ObservedChange>| {
         let key = |change: &ObservedChange| (change.observer, change.subject);
         changes.sort_by_key(key);

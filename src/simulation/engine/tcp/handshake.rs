@@ -1,4 +1,4 @@
-//! The handshakes of [`TcpStack`], with the steps and the checks of TLS.
+//! Connection handshakes for [`TcpStack`], including TLS flights and certificate checks.
 
 use super::{
     CLIENT_HELLO, FINISHED, SERVER_HELLO, SYN_ACK, TcpStack, frame_segment, link_security,
@@ -15,8 +15,8 @@ use phalanx_protocol::membership::FailedHandshake;
 use phalanx_trust::{CertRefusal, PeerRole};
 
 impl TcpStack {
-    /// Takes the next step of a handshake, after the SYN. Returns the event for the process at this
-    /// end.
+    /// Handles any handshake step after the SYN, returning an event for the local process if there
+    /// is one.
     pub(super) fn advance_handshake(
         &mut self,
         net: &mut NetContext<'_>,
@@ -44,7 +44,7 @@ impl TcpStack {
                 self.refuse(net, end, RefusalCode::SecurityMismatch);
                 None
             }
-            // A TLS listener waits for the first bytes of a plaintext dialer.
+            // A TLS listener only detects a plaintext dialer once the first bytes arrive.
             CLIENT_HELLO if listener_tls => None,
             CLIENT_HELLO => self.open_end(net, end),
             SERVER_HELLO => self.handle_server_hello(net, end),
@@ -82,8 +82,8 @@ impl TcpStack {
         self.close_end(net, listener);
     }
 
-    /// Verifies the listener's certificate. If the dialer refuses it, an alert takes the place of
-    /// its last flight.
+    /// Verifies the listener's certificate. If it is rejected, the dialer sends an alert instead of
+    /// its final flight.
     fn handle_server_hello(
         &mut self,
         net: &mut NetContext<'_>,
@@ -98,7 +98,7 @@ impl TcpStack {
         self.open_end(net, end)
     }
 
-    /// Fails the listener's handshake because the dialer has refused its certificate.
+    /// Fails the listener's handshake after the dialer has rejected its certificate.
     pub(super) fn handle_alert(
         &mut self,
         net: &mut NetContext<'_>,
@@ -115,7 +115,7 @@ impl TcpStack {
         }))
     }
 
-    /// Verifies the dialer's certificate, if the listener has requested one.
+    /// Verifies the dialer's certificate if the listener requested one.
     fn handle_finished(
         &mut self,
         net: &mut NetContext<'_>,
@@ -130,7 +130,8 @@ impl TcpStack {
         let Err(refusal) = result else {
             return self.open_end(net, end);
         };
-        // The dialer's end is open by now, and its driver would turn the alert into this frame.
+        // The dialer's end is already open, so send the frame that its driver would turn the alert
+        // into.
         self.send_refusal(net, end, code_seen_by_peer(&refusal));
         self.close_end(net, end);
         Some(TcpEvent::Refused(FailedHandshake {

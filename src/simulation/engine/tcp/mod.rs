@@ -1,4 +1,4 @@
-//! [`TcpStack`]: the connections of the state machines, with their handshakes and timeouts.
+//! Simulated TCP connections between state machines, including handshakes and timeouts.
 //!
 //! ```text
 //! dialer                            listener
@@ -9,15 +9,15 @@
 //!   | 4  Finished -------------------> |   TLS: the listener's end is open
 //! ```
 //!
-//! [`crate::model::tcp`] decides when a segment arrives.
+//! Segment timing is modelled by [`crate::model::tcp`].
 //!
-//! If the segments to an end are not acknowledged within the timeout, the sending end is
-//! *abandoned*. Its node learns that the connection is lost, and sends nothing more on it. The same
-//! happens when a host vanishes. The other end is then half open until it sends something. It is
-//! then reset, if the host is reachable.
+//! If a sender's segments go unacknowledged for too long, its endpoint is *abandoned*: the node is
+//! told that the connection was lost and stops sending on it. Endpoints are also abandoned when
+//! their host vanishes. The peer is left half open until it sends something, at which point it gets
+//! a reset if the host is reachable.
 //!
-//! This part owns all [`TcpConnections`]. It sends segments through the [`NetContext`], and returns
-//! a [`TcpEvent`] if the process at an end must learn something.
+//! [`TcpStack`] owns the [`TcpConnections`] table. It sends segments through a [`NetContext`] and
+//! returns a [`TcpEvent`] whenever a process needs to be notified.
 
 mod handshake;
 pub(crate) mod table;
@@ -41,27 +41,27 @@ use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_protocol::admission::{LinkChange, LinkId};
 use phalanx_time::Timestamp;
 
-// The steps of the handshake.
+// Handshake steps.
 const SYN: u8 = 0;
 const SYN_ACK: u8 = 1;
 const CLIENT_HELLO: u8 = 2;
 const SERVER_HELLO: u8 = 3;
 const FINISHED: u8 = 4;
 
-/// The event that a process receives after a reset.
+/// How a reset is reported to the process.
 const LOST: LinkChange = LinkChange::Closed(RefusalCode::Unreachable);
 
-/// TCP on all hosts.
+/// The TCP state for all hosts.
 #[derive(Debug)]
 pub(crate) struct TcpStack {
     connections: TcpConnections,
     exporters: SimRng,
     connect_timeout: Duration,
-    /// The time after which a sender without an acknowledgement gives up.
+    /// How long a sender waits for an ack before giving up.
     stream_timeout: Duration,
 }
 
-// Called on behalf of the process at one end.
+// Operations requested by a process.
 impl TcpStack {
     pub(crate) fn new(seed: u64, options: &NetworkOptions) -> Self {
         Self {
@@ -112,7 +112,7 @@ impl TcpStack {
         }
     }
 
-    /// Closes an end. The other end learns that after all segments that were sent before.
+    /// Closes an endpoint. The peer sees the FIN after any segments already sent.
     pub(crate) fn close(&mut self, net: &mut NetContext<'_>, node: NodeId, link: LinkId) {
         if let Some(end) = self.connections.find(node, link) {
             self.connections.remove_link_id(end);
@@ -120,8 +120,8 @@ impl TcpStack {
         }
     }
 
-    /// Closes the connections of a process that has ended. The kernel resets those with `unread`
-    /// data (RFC 2525, section 2.17).
+    /// Closes a terminated process's connections. Those with `unread` data are reset, as the kernel
+    /// would (RFC 2525, section 2.17).
     pub(crate) fn close_all(
         &mut self,
         net: &mut NetContext<'_>,
@@ -137,7 +137,7 @@ impl TcpStack {
         }
     }
 
-    /// Drops all further segments of the connections that a node has now, in both directions.
+    /// Drops all future segments on a node's current connections, in both directions.
     pub(crate) fn blackhole(&mut self, node: NodeId) {
         for end in self.ends_of(node) {
             if let Some(end) = self.connections.end_mut(end) {
@@ -146,7 +146,7 @@ impl TcpStack {
         }
     }
 
-    /// Abandons the connections of a host that has vanished. The other ends are not notified.
+    /// Abandons a vanished host's connections without notifying its peers.
     pub(crate) fn abandon_all(&mut self, node: NodeId) {
         for end in self.connections.end_process(node) {
             self.connections.abandon(end);
@@ -161,12 +161,12 @@ impl TcpStack {
     }
 }
 
-// Called when an event of a connection happens.
+// Connection event handlers.
 impl TcpStack {
-    /// Handles a segment that reaches a host. Returns the input for the process there.
+    /// Handles a segment arriving at a host, returning the input for its process, if any.
     ///
-    /// The kernel accepts a SYN even for a paused process, and resets a connection whose end is
-    /// abandoned. The process handles everything else. A host that has vanished does not respond.
+    /// The kernel accepts SYNs even while the process is paused, and resets connections whose
+    /// endpoint was abandoned. Everything else goes to the process. Vanished hosts don't respond.
     pub(crate) fn arrive(
         &mut self,
         net: &mut NetContext<'_>,
@@ -193,7 +193,7 @@ impl TcpStack {
         None
     }
 
-    /// Returns both ends of each connection of a node, in dial order.
+    /// Returns both endpoints of each of a node's connections, in dial order.
     pub(crate) fn ends_of(&self, node: NodeId) -> Vec<TcpEndpointId> {
         self.connections
             .ends_of(node)
@@ -202,14 +202,13 @@ impl TcpStack {
             .collect()
     }
 
-    /// Returns the nodes at both ends, first the one at the other end, or `None` if this end is
-    /// closed.
+    /// Returns the remote and local nodes for an endpoint, or `None` if it is closed.
     pub(crate) fn nodes_if_open(&self, to: TcpEndpointId) -> Option<(NodeId, NodeId)> {
         let is_closed = self.connections.end(to)?.state == TcpState::Closed;
         self.connections.nodes(to).filter(|_| !is_closed)
     }
 
-    /// Handles a segment that a process receives. Returns the event for the process.
+    /// Handles a segment read by a process, returning the resulting event, if any.
     pub(crate) fn receive(
         &mut self,
         net: &mut NetContext<'_>,
@@ -228,7 +227,7 @@ impl TcpStack {
         }
     }
 
-    /// Ends an end with this change. Returns the event for its process.
+    /// Closes an endpoint, returning the event that reports `change` to its process.
     pub(crate) fn terminate(
         &mut self,
         net: &mut NetContext<'_>,
@@ -237,21 +236,21 @@ impl TcpStack {
     ) -> Option<TcpEvent> {
         let is_open = self.connections.end(end)?.state == TcpState::Open;
         if is_open && matches!(change, LinkChange::Failed(_)) {
-            return None; // The dial timed out while the process stood still, and succeeded before.
+            return None; // The dial succeeded before the paused process saw its timeout.
         }
         let lost = self.termination_event(end, change);
         self.close_end(net, end);
         lost
     }
 
-    /// Abandons an end whose segments have timed out. Returns the event for its process.
+    /// Abandons an endpoint whose segments timed out, returning the event for its process.
     pub(crate) fn time_out(&mut self, end: TcpEndpointId) -> Option<TcpEvent> {
         let lost = self.termination_event(end, LOST);
         self.connections.abandon(end);
         lost
     }
 
-    /// Handles the timeout of a dial. Returns the input for the dialer, if it still waits.
+    /// Handles a connect timeout, returning an input for the dialer if it is still waiting.
     pub(crate) fn connect_timeout(
         &mut self,
         connection: TcpConnectionId,
@@ -263,8 +262,10 @@ impl TcpStack {
         is_opening.then_some((dialer.node, NodeInput::Segment(end, timed_out)))
     }
 
-    /// Makes the sender to an end give up if nothing was acknowledged since this time. Returns the
-    /// input for the sender. A dialer does not give up here, because it has a timeout of its own.
+    /// Times out the sender if its segments to `to` have gone unacknowledged since `since`,
+    /// returning the input for its process.
+    ///
+    /// A dial in progress is exempt because it has its own timeout.
     pub(crate) fn stream_timeout(
         &mut self,
         net: &mut NetContext<'_>,
@@ -287,9 +288,11 @@ impl TcpStack {
         Some((node, NodeInput::TimedOut(to.other())))
     }
 
-    /// Continues the connections whose path is open again. With [`RetransmitMode::Immediately`],
-    /// waiting segments are sent immediately. Otherwise they wait for the sender's next timer, at
-    /// most as long as they have already waited.
+    /// Resumes connections whose path has been restored.
+    ///
+    /// With [`RetransmitMode::Immediately`], queued segments are sent right away. Otherwise they
+    /// wait for the sender's next retransmission timeout, which is at most as long as the stall so
+    /// far.
     pub(crate) fn resume(&mut self, net: &mut NetContext<'_>, resume: RetransmitMode) {
         for to in self.connections.unacknowledged() {
             if let Some((from, recipient)) = self.connections.nodes(to)
@@ -303,7 +306,6 @@ impl TcpStack {
 
 // Segments in flight.
 impl TcpStack {
-    /// Sends a segment to this end.
     pub(crate) fn send(
         &mut self,
         net: &mut NetContext<'_>,
@@ -318,7 +320,7 @@ impl TcpStack {
         }
     }
 
-    /// Schedules the arrival of a segment, or keeps the segment while it cannot arrive.
+    /// Schedules a segment's arrival, or queues it if the path is blocked.
     fn transmit(&mut self, net: &mut NetContext<'_>, to: TcpEndpointId, segment: TcpSegment) {
         let Some(end) = self.connections.end_mut(to) else {
             return;
@@ -351,12 +353,12 @@ impl TcpStack {
         if let Some(link) = self.connections.end(to)?.link {
             return Some(TcpEvent::Frame(link, frame));
         }
-        // The dialer uses plaintext, and the listener TLS.
+        // A plaintext dialer has reached a TLS listener.
         self.send_refusal(net, to, RefusalCode::SecurityMismatch);
         self.terminate(net, to, LOST)
     }
 
-    /// Records that a segment to this end is not acknowledged for now.
+    /// Starts the ack timeout for segments sent to `to`, unless it is already running.
     fn await_ack(&mut self, net: &mut NetContext<'_>, to: TcpEndpointId) {
         let now = net.queue.now();
         let timeout = now + self.stream_timeout;
@@ -382,17 +384,17 @@ impl TcpStack {
     }
 }
 
-// Ends.
+// Closing endpoints.
 impl TcpStack {
-    /// Closes an end. The other end learns that, unless it is closed too.
+    /// Closes an endpoint and sends a FIN, unless the peer has already closed.
     fn close_end(&mut self, net: &mut NetContext<'_>, end: TcpEndpointId) {
         if self.connections.close(end) {
             self.send(net, end.other(), TcpSegment::Fin);
         }
     }
 
-    /// Returns the event for the process whose end has ended, unless its state machine already
-    /// knows that. Removes the link id of the end.
+    /// Releases a closing endpoint's link id and returns the event for its process, unless the
+    /// state machine already knows.
     fn termination_event(&mut self, end: TcpEndpointId, change: LinkChange) -> Option<TcpEvent> {
         let phase = self.connections.end(end)?.state;
         let link = self.connections.remove_link_id(end)?;
@@ -408,17 +410,16 @@ impl TcpStack {
 }
 
 fn frame_segment(frame: &Frame) -> TcpSegment {
-    // A real driver would close the connection. Here, that would hide a fault of the protocol.
+    // A real driver would close the connection, but doing so here would hide a protocol bug.
     let bytes = frame.encode().expect("frames fit the size limit");
     TcpSegment::Frame(PacketKind::of_frame(frame), bytes)
 }
 
-/// Returns whether segments of a connection can reach a node now.
+/// Returns whether TCP segments can currently get from one node to another.
 pub(crate) fn is_path_open(net: &NetContext<'_>, from: NodeId, to: NodeId) -> bool {
     net.hosts[to].is_reachable && !net.fabric.is_stalled(from, to)
 }
 
-/// Returns the properties of a segment that decide when it arrives.
 fn transmission(
     net: &NetContext<'_>,
     flow: &TcpFlow<TcpSegment>,
@@ -429,7 +430,7 @@ fn transmission(
         TcpSegment::Handshake(SYN | SYN_ACK, _) => SYN_RETRANSMIT_TIMEOUT,
         _ => RETRANSMIT_TIMEOUT,
     };
-    // Nodes with TLS send their bytes in records.
+    // Add the record overhead if the sender uses TLS.
     let records_len = match segment {
         TcpSegment::Frame(_, bytes) if net.hosts[flow.from].is_tls() => records_len(bytes.len()),
         _ => 0,
@@ -444,7 +445,7 @@ fn transmission(
     }
 }
 
-/// Returns the facts that a node learns about a connection from TLS.
+/// Returns what a node learns about a connection from the TLS handshake.
 fn link_security(
     net: &NetContext<'_>,
     node: NodeId,

@@ -1,4 +1,4 @@
-//! [`TcpConnections`]: the table of all connections, with the state of both ends.
+//! The connection table, which tracks the state of both ends of every connection.
 
 use std::collections::BTreeMap;
 
@@ -7,11 +7,10 @@ use crate::model::nodes::NodeId;
 use crate::model::tcp::{TcpConnectionId, TcpEndpointId, TcpFlow, TcpTable};
 use phalanx_protocol::admission::LinkId;
 
-/// The table of all connections.
 #[derive(Debug, Default)]
 pub(crate) struct TcpConnections {
     table: TcpTable<TcpEndpoint>,
-    /// The connections of each node's process, by link id.
+    /// For each node, the current process's connections by link id.
     process_links: Vec<ProcessLinks>,
 }
 
@@ -21,21 +20,21 @@ struct ProcessLinks {
     accepted: u64,
 }
 
-/// One end of a connection: its state, and the segments in flight to it.
+/// One end of a connection, including the segments on their way to it.
 #[derive(Debug)]
 pub(crate) struct TcpEndpoint {
     pub(crate) node: NodeId,
-    /// The link id that the state machine of its process gives the connection.
+    /// The id that the local state machine uses for this connection.
     pub(crate) link: Option<LinkId>,
     pub(crate) state: TcpState,
-    /// True if the end was closed without notice. It resets the connection when anything arrives.
+    /// Whether the endpoint was closed without telling the peer. Anything that arrives triggers a
+    /// reset.
     pub(crate) is_abandoned: bool,
-    /// The value that both nodes export from TLS.
+    /// The TLS exporter value, which is the same at both ends.
     exporter: [u8; 32],
     pub(crate) inbound: TcpFlow<TcpSegment>,
 }
 
-/// The state of an end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum TcpState {
     Opening,
@@ -44,7 +43,7 @@ pub(crate) enum TcpState {
 }
 
 impl TcpConnections {
-    /// Adds a connection whose handshake has not begun.
+    /// Adds a connection that has yet to start its handshake.
     pub(crate) fn insert(
         &mut self,
         dialer: NodeId,
@@ -61,8 +60,8 @@ impl TcpConnections {
         id
     }
 
-    /// Opens an end whose handshake is complete. Returns its link id and the value that both nodes
-    /// export from TLS, or `None` if the end was not opening.
+    /// Marks an endpoint as open after its handshake. Returns the link id and TLS exporter value,
+    /// or `None` if it wasn't in the `Opening` state.
     pub(crate) fn open(&mut self, end: TcpEndpointId) -> Option<(LinkId, [u8; 32])> {
         let endpoint = self.end(end)?;
         let node = endpoint.node;
@@ -83,7 +82,7 @@ impl TcpConnections {
         Some((link, endpoint.exporter))
     }
 
-    /// Closes an end. Returns whether the other end must be notified.
+    /// Closes an endpoint, returning `true` if the peer needs to be notified.
     pub(crate) fn close(&mut self, end: TcpEndpointId) -> bool {
         let Some(endpoint) = self.end_mut(end) else {
             return false;
@@ -93,7 +92,7 @@ impl TcpConnections {
         !self.remove_if_closed(end.connection) && !was_closed
     }
 
-    /// Closes an end without notice. Its waiting segments are lost.
+    /// Closes an endpoint without telling the peer, discarding any segments it had queued.
     pub(crate) fn abandon(&mut self, end: TcpEndpointId) {
         if let Some(endpoint) = self.end_mut(end) {
             endpoint.abandon();
@@ -105,19 +104,18 @@ impl TcpConnections {
         self.remove_if_closed(end.connection);
     }
 
-    /// Returns the ends of a process that has ended, in dial order, and clears their link ids.
+    /// Clears a terminated process's link ids and returns its endpoints in dial order.
     pub(crate) fn end_process(&mut self, node: NodeId) -> Vec<TcpEndpointId> {
         *self.process_links_mut(node) = ProcessLinks::default();
         self.ends_of(node)
     }
 
-    /// Returns the ends of a node that are not closed, in dial order.
+    /// Returns a node's unclosed endpoints in dial order.
     pub(crate) fn ends_of(&self, node: NodeId) -> Vec<TcpEndpointId> {
         self.table
             .ends(|end| end.node == node && end.state != TcpState::Closed)
     }
 
-    /// Removes the link id of an end, and returns it.
     pub(crate) fn remove_link_id(&mut self, end: TcpEndpointId) -> Option<LinkId> {
         let endpoint = self.end(end)?;
         let node = endpoint.node;
@@ -134,7 +132,7 @@ impl TcpConnections {
         self.table.end(id)
     }
 
-    /// Returns the end to which a process gives this link id.
+    /// Looks up an endpoint by its process's link id.
     pub(crate) fn find(&self, node: NodeId, link: LinkId) -> Option<TcpEndpointId> {
         self.process_links
             .get(node.index())?
@@ -143,13 +141,13 @@ impl TcpConnections {
             .copied()
     }
 
-    /// Returns the node that sends to this end, and the node that holds it.
+    /// Returns the remote and local nodes for an endpoint.
     pub(crate) fn nodes(&self, to: TcpEndpointId) -> Option<(NodeId, NodeId)> {
         let flow = &self.end(to)?.inbound;
         Some((flow.from, flow.to))
     }
 
-    /// Returns the ends with segments that are not acknowledged and can still arrive, in dial
+    /// Returns the endpoints with unacknowledged inbound segments that could still arrive, in dial
     /// order.
     pub(crate) fn unacknowledged(&self) -> Vec<TcpEndpointId> {
         self.table
@@ -182,7 +180,7 @@ impl TcpEndpoint {
         }
     }
 
-    /// Closes the end without notice.
+    /// Closes the endpoint without telling the peer.
     pub(crate) const fn abandon(&mut self) {
         self.state = TcpState::Closed;
         self.is_abandoned = true;

@@ -1,5 +1,5 @@
-//! Expands a scenario into a plan, runs it and evaluates its expectations. A failing scenario can
-//! be shrunk to a smaller one.
+//! Turns a scenario into a plan, runs it and checks its expectations. Failing scenarios can then be
+//! shrunk.
 
 pub(super) mod action;
 pub(super) mod evaluate;

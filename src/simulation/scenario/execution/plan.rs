@@ -1,5 +1,7 @@
-//! [`RunPlan`]: the steps of a run. A scenario and a seed decide their times and nodes, so a runner
-//! need not know the timeline.
+//! Turns a scenario and a seed into a list of concrete steps.
+//!
+//! All times and nodes are resolved up front, so the runner doesn't need to understand the
+//! timeline.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -15,62 +17,63 @@ use crate::scenario::spec::selector::{NodeSelector, NodeTable, node_number};
 use crate::scenario::spec::timeline::{TimeRef, TimelineEntry};
 use crate::{NodeId, NodeSet};
 
-/// The time for which a run without a stated length continues after the last fault.
+/// How long a run continues after its last fault if the scenario doesn't set a duration.
 const RECOVERY_TIME: Duration = Duration::from_secs(60);
 
-/// The steps of a run.
+/// The steps to perform during a run.
 #[derive(Clone, Debug)]
 pub struct RunPlan {
-    /// The steps, in the order of their times.
+    /// The steps, in chronological order.
     pub steps: Vec<PlanStep>,
-    /// The start and the end of every entry of the timeline.
+    /// When each timeline entry starts and ends.
     pub spans: Vec<TimelineSpan>,
-    /// Each fault of the timeline with the number of its entry. The seed has drawn its nodes.
+    /// Each fault with its selectors resolved, paired with the index of its timeline entry.
     pub(crate) faults: Vec<(usize, TimelineEntry)>,
     pub(crate) fault_spans: Vec<FaultSpan>,
     pub(crate) planned_faults: Vec<PlannedFault>,
     ids: BTreeMap<String, usize>,
 }
 
-/// One step of a run.
+/// A single step in a plan.
 #[derive(Clone, Debug)]
 pub struct PlanStep {
-    /// The time since the start of the run.
+    /// When the step happens, relative to the start of the run.
     pub at: Duration,
-    /// The entry of the timeline that it is part of, or `None` for the start of a node.
+    /// The index of the timeline entry that the step came from, or `None` for a node's initial
+    /// start.
     pub entry: Option<usize>,
-    /// The change that this step makes to the cluster.
+    /// What the step does.
     pub action: FaultAction,
 }
 
-/// The time in which an entry of the timeline has an effect, and its nodes.
+/// When a timeline entry is in effect, and which nodes it affects.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TimelineSpan {
-    /// The time at which it first begins.
+    /// When the first occurrence begins.
     pub start: Duration,
-    /// The time at which it last ends, or `None` if it lasts to the end of the run.
+    /// When the last occurrence ends, or `None` if it lasts for the rest of the run.
     pub end: Option<Duration>,
-    /// The nodes that it affects.
+    /// The affected nodes.
     pub nodes: Vec<NodeId>,
 }
 
-/// A fault of nodes, with its start and end since the start of the run.
+/// A node fault as shown in a report. Times are relative to the start of the run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FaultSpan {
-    /// The row in the chart. Spans of one row are drawn side by side.
+    /// The chart row. Spans in the same row are drawn side by side.
     pub row: String,
     /// A description of the fault.
     pub text: String,
-    /// The time at which it begins.
+    /// When the fault begins.
     pub from: Duration,
-    /// The time at which it ends, or `None` if it lasts.
+    /// When the fault ends, or `None` if it never does.
     pub to: Option<Duration>,
-    /// The nodes that have the fault.
+    /// The affected nodes.
     pub nodes: Vec<NodeId>,
 }
 
 impl RunPlan {
-    /// Plans a scenario that was checked.
+    /// Builds the plan for a validated scenario.
     pub(crate) fn new(scenario: &Scenario, node_table: &NodeTable, seed: u64) -> Self {
         let mut plan = Self {
             steps: starts(node_table, seed),
@@ -96,11 +99,13 @@ impl RunPlan {
         plan
     }
 
-    /// Returns the length of a run of a scenario that states none, and was checked with the length
-    /// [`Scenario::UNLIMITED`]. It leaves time to recover from the last fault, and for each expectation.
+    /// Picks a duration long enough to recover from the last fault and check every expectation.
+    ///
+    /// This is for scenarios that don't set a duration, which must have been validated with
+    /// [`Scenario::UNLIMITED`].
     pub(crate) fn default_duration(scenario: &Scenario, node_table: &NodeTable) -> Duration {
-        // All seeds get the same length. They differ by much less than the time to recover, except
-        // for chaos, whose end is known.
+        // Use the same duration for all seeds. Their timing varies by far less than the recovery
+        // time, except with chaos, whose end is known anyway.
         let plan = Self::new(scenario, node_table, 1);
         let chaos_ends = scenario
             .timeline
@@ -153,7 +158,7 @@ impl RunPlan {
         self.spans.push(span);
     }
 
-    /// Returns how long the rule with this number is active, or `None` if no step removes it.
+    /// Returns how long a rule stays active, or `None` if it is never removed.
     pub(crate) fn rule_duration(&self, number: usize) -> Option<Duration> {
         let mut steps = self.steps.iter();
         let added =
@@ -163,7 +168,7 @@ impl RunPlan {
         Some(removed.at - added.at)
     }
 
-    /// Adds the steps of a fault that happens once.
+    /// Adds the steps for a single occurrence of a fault.
     fn add_fault(
         &mut self,
         number: usize,
@@ -227,7 +232,7 @@ impl RunPlan {
         }
     }
 
-    /// Resolves a time reference. The end of an entry that never ends is [`Duration::MAX`].
+    /// Resolves a time reference. The end of a never-ending entry resolves to [`Duration::MAX`].
     pub(crate) fn time_of(&self, moment: &TimeRef) -> Duration {
         let edge = match &moment.edge {
             None => Some(Duration::ZERO),
@@ -239,13 +244,14 @@ impl RunPlan {
         edge.map_or(Duration::MAX, |edge| edge.saturating_add(moment.offset))
     }
 
-    /// Returns the time at which the last fault ends, except those that last to the end.
+    /// Returns when the last fault ends, ignoring faults that never do.
     pub(crate) fn last_change(&self) -> Duration {
         self.steps.last().map_or(Duration::ZERO, |step| step.at)
     }
 }
 
-/// Returns the faults of an entry that happens at `at`. Some entries stand for several faults.
+/// Splits an entry's occurrence at `at` into individual faults, since chaos and rolling restarts
+/// produce several.
 fn split_entry(
     entry: &TimelineEntry,
     at: Duration,
@@ -276,10 +282,10 @@ fn split_entry(
     }
 }
 
-/// The most nodes that a fault span names.
+/// The maximum number of nodes named in a fault span.
 const NAMES_MAX: usize = 8;
 
-/// Describes a fault for the report of a run.
+/// Describes a fault for the report.
 fn fault_span(
     entry: usize,
     fault: &FaultSpec,
@@ -308,7 +314,7 @@ fn fault_span(
     }
 }
 
-/// Returns the steps that start the nodes.
+/// Returns the steps for the nodes' initial starts.
 fn starts(node_table: &NodeTable, seed: u64) -> Vec<PlanStep> {
     let mut rng = SimRng::new(seed, "starts");
     let mut steps = Vec::new();

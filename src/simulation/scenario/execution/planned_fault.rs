@@ -1,4 +1,4 @@
-//! [`PlannedFault`]: one occurrence of a fault, and the pairs of nodes it can come between.
+//! Individual occurrences of faults, and which pairs of nodes they affect.
 
 use std::time::Duration;
 
@@ -118,7 +118,8 @@ impl PlannedFault {
     }
 }
 
-/// Describes rules in the same words as the transcript. `nodes` must include all that they name.
+/// Describes rules in the same words as the transcript. `nodes` must include every node they
+/// mention.
 fn describe_rules(rules: &[FaultRule], nodes: &[NodeId]) -> String {
     let count = nodes.iter().max().map_or(0, |node| node_number(*node));
     let names: Vec<_> = (1..=count).map(|number| format!("n{number}")).collect();

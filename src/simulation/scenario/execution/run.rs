@@ -1,4 +1,4 @@
-//! [`run`]: executes the plan of a case step by step, and evaluates its expectations in between.
+//! Executes a plan step by step, checking expectations along the way.
 
 use std::time::Duration;
 
@@ -6,14 +6,15 @@ use super::evaluate::{ExpectationEvaluator, RunOutcome};
 use super::sim_runner::SimRunner;
 use crate::scenario::{ScenarioCase, ScenarioFailure};
 
-/// Returns the interval in virtual time at which expectations are evaluated. Results of `within`
-/// are no more exact than that. The work grows with the square of the number of nodes, so the
-/// interval is longer for large clusters.
+/// Returns how often expectations are checked, in virtual time, which also limits the precision of
+/// `within`.
+///
+/// Checking is quadratic in the number of nodes, so large clusters are checked less often.
 const fn check_interval(nodes: usize) -> Duration {
     Duration::from_millis(if nodes <= 200 { 100 } else { 500 })
 }
 
-/// Runs a case to its end, or to the first failure.
+/// Runs a case to completion, stopping at the first failure.
 pub fn run(case: &ScenarioCase, runner: &mut SimRunner) -> RunOutcome {
     let mut evaluator = ExpectationEvaluator::new(case);
     let failure = execute_plan(case, runner, &mut evaluator).err();

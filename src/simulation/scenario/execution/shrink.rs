@@ -1,8 +1,8 @@
-//! [`shrink`]: looks for a smaller scenario that fails in the same way.
+//! Reduces a failing scenario to a smaller one that fails the same way.
 //!
-//! This is the delta debugging of Zeller and Hildebrandt (IEEE TSE 28(2), 2002). The search first
-//! drops all expectations but the failed one. Then it drops entries of the timeline, nodes, and
-//! changes of links. It keeps a smaller scenario if the same seed still causes the same failure.
+//! This uses delta debugging (Zeller and Hildebrandt, IEEE TSE 28(2), 2002). It first drops every
+//! expectation except the one that failed, then tries removing timeline entries, nodes and link
+//! settings. A change is kept if the same seed still produces the same failure.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -16,22 +16,24 @@ use crate::scenario::spec::timeline::TimeRef;
 use crate::scenario::spec::units::DurationSpec;
 use crate::scenario::{LoadedScenario, RunOutcome, Scenario, ScenarioCase, ScenarioFailure};
 
-/// The result of the search.
+/// The result of shrinking a scenario.
 #[derive(Clone, Debug)]
 pub struct ShrinkResult {
-    /// The smaller scenario.
+    /// The smallest failing scenario that was found.
     pub loaded: LoadedScenario,
-    /// The failure of the smaller scenario.
+    /// How the shrunk scenario fails.
     pub failure: ScenarioFailure,
-    /// The number of runs of the search.
+    /// How many runs the search took.
     pub runs: usize,
 }
 
-/// The most runs of a search.
+/// The search gives up after this many runs.
 const RUNS_MAX: usize = 400;
 
-/// Looks for a smaller scenario that fails in the same way. `run` runs a scenario from its start,
-/// or returns `None` to end the search. Returns `None` if the failure does not happen again.
+/// Searches for a smaller scenario that fails the same way.
+///
+/// `run` is called to run each candidate from the start, and can return `None` to stop the search
+/// early. Returns `None` if the original failure can't be reproduced.
 pub fn shrink(
     case: &ScenarioCase,
     failure: &ScenarioFailure,
@@ -73,9 +75,10 @@ pub fn shrink(
     })
 }
 
-/// Returns the same scenario, but with the nodes and times that its seed has drawn. Each repetition
-/// of a fault becomes an entry of its own. Therefore the removal of one part does not change the
-/// others.
+/// Returns a copy of the scenario with the seed's random choices written out.
+///
+/// Each repetition of a fault also becomes its own entry, so that removing one part doesn't affect
+/// the others.
 fn resolve_randomness(case: &ScenarioCase) -> Scenario {
     let ScenarioCase {
         node_table,
@@ -134,7 +137,7 @@ fn resolve_randomness(case: &ScenarioCase) -> Scenario {
     scenario
 }
 
-/// Removes all expectations but the failed one. Returns its new name.
+/// Removes every expectation except the one that failed, and returns its new name.
 fn keep_failed_expectation(expect: &mut Expectations, rule: &str) -> String {
     let index = |list: &str| {
         let rest = rule.strip_prefix(&format!("expect.{list}["))?;
@@ -165,7 +168,8 @@ struct ScenarioShrinker<'r> {
 }
 
 impl ScenarioShrinker<'_> {
-    /// Returns whether a scenario is valid and fails in the same way. If so, it is the best so far.
+    /// Keeps a candidate as the new best if it is valid and fails the same way. Returns whether it
+    /// was kept.
     fn try_candidate(&mut self, scenario: Scenario) -> bool {
         if self.is_cancelled || self.runs >= RUNS_MAX {
             return false;
@@ -188,7 +192,7 @@ impl ScenarioShrinker<'_> {
         }
     }
 
-    /// Tries the best scenario so far with a change.
+    /// Tries applying `change` to the best scenario so far.
     fn try_change(&mut self, change: impl FnOnce(&mut Scenario, &ScenarioFailure)) -> bool {
         let best = self.best.as_ref();
         let (loaded, failure) = best.expect("the search starts from a failing case");
@@ -197,7 +201,7 @@ impl ScenarioShrinker<'_> {
         self.try_candidate(smaller)
     }
 
-    /// Drops parts of the best scenario, as long as it fails in the same way.
+    /// Removes as many parts from the best scenario as possible without changing how it fails.
     fn drop_parts(
         &mut self,
         count: impl Fn(&LoadedScenario) -> usize,
@@ -211,8 +215,9 @@ impl ScenarioShrinker<'_> {
     }
 }
 
-/// Tries to drop halves, quarters and so on of `count` parts, down to single parts. `try_drop`
-/// returns whether it has dropped the range, so that later parts have moved up.
+/// Tries removing halves of a list of `count` items, then quarters, and so on down to single items.
+///
+/// `try_drop` returns `true` if it removed the range, which shifts the later items down.
 pub(crate) fn drop_ranges(mut count: usize, mut try_drop: impl FnMut(Range<usize>) -> bool) {
     let mut size = count.div_ceil(2);
     while size > 0 {
@@ -234,8 +239,8 @@ impl Scenario {
         self.timeline.drain(part);
     }
 
-    /// Removes nodes. Later nodes get lower numbers. Everything that names only removed nodes is
-    /// removed too.
+    /// Removes nodes and renumbers the rest. Anything that only refers to removed nodes is dropped
+    /// too.
     fn drop_nodes(&mut self, part: Range<usize>) {
         let [first, end] =
             [part.start, part.end].map(|at| u32::try_from(at + 1).unwrap_or(u32::MAX));

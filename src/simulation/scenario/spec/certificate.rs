@@ -1,4 +1,4 @@
-//! The certificates of virtual nodes, which are made from the seed.
+//! Certificates for simulated nodes, generated from the seed.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -66,13 +66,13 @@ pub struct CertificateChange {
     pub every: DurationSpec,
 }
 
-/// The CAs of a run. Each is made from the seed when it is first needed.
+/// A run's CAs, each generated from the seed on first use.
 pub(crate) struct CaRegistry {
     seed: u64,
     start: Timestamp,
     by_name: BTreeMap<String, CertificateAuthority>,
     issued: Vec<(NodeId, String, CertValidity, NodeCertificate)>,
-    /// The settings of each node, and its latest certificate.
+    /// Each node's TLS settings and most recent certificate.
     current: BTreeMap<NodeId, (TlsConfig, CertificateSpec)>,
 }
 
@@ -93,8 +93,8 @@ impl CaRegistry {
         }
     }
 
-    /// Returns the credentials of a node with these settings. They are its latest ones, or those
-    /// that `first` describes.
+    /// Returns a node's credentials under `settings`, using its most recent certificate, or `first`
+    /// if it has none yet.
     pub(crate) fn trust_of(
         &mut self,
         node: NodeId,
@@ -107,7 +107,7 @@ impl CaRegistry {
         self.trust(node, &spec)
     }
 
-    /// Gives a node new credentials, and returns them.
+    /// Switches a node to the credentials described by `spec` and returns them.
     pub(crate) fn trust(&mut self, node: NodeId, spec: &CertificateSpec) -> TlsContext {
         let (settings, last) = self.current.entry(node).or_default();
         last.clone_from(spec);
@@ -141,7 +141,7 @@ impl CaRegistry {
         loaded.expect("valid at not_before").0
     }
 
-    /// Returns the certificate that a CA has issued, or issues it now.
+    /// Issues a certificate, or reuses a matching one that was issued earlier.
     fn certificate(
         &mut self,
         node: NodeId,

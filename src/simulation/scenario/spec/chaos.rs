@@ -1,5 +1,7 @@
-//! [`ChaosSpec`]: random faults. The seed draws them as entries of the timeline, so a person could
-//! have written the same faults.
+//! Random fault generation.
+//!
+//! Faults are generated as ordinary timeline entries, so any of them could also have been written
+//! by hand.
 
 use std::ops::RangeInclusive;
 use std::time::Duration;
@@ -34,54 +36,51 @@ const fn default_max_at_once() -> u32 {
     2
 }
 
-/// The longest fault.
 const FAULT_DURATION_MAX: Duration = Duration::from_secs(15);
-/// The shortest fault.
 const FAULT_DURATION_MIN: Duration = Duration::from_millis(100);
-/// The longest latency of a slow network, in milliseconds.
+/// The upper limit for injected latency.
 const LATENCY_MAX_MS: u64 = 500;
-/// The shortest turn of one node in a rolling restart. It is down for half of its turn.
+/// The minimum time allotted to each node in a rolling restart. The node is down for half of it.
 const ROLLING_TURN_MIN: Duration = Duration::from_secs(2);
 
-/// A kind of random fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(
     not(test),
     expect(dead_code, reason = "only the swarm test draws some kinds")
 )]
 pub(crate) enum FaultKind {
-    /// A firewall forgets the connections of a node.
+    /// A firewall forgets a node's connections.
     Blackhole,
     Crash,
     /// The link between two nodes is cut.
     Cut,
-    /// The nodes are in three sites, and the link between two sites is cut.
+    /// The nodes are spread over three sites, and two of the sites are cut off from each other.
     CutSites,
-    /// A node can send, but receives nothing.
+    /// A node can send but not receive.
     Deaf,
     Isolate,
     Latency,
     /// A graceful restart.
     Leave,
     Loss,
-    /// A node receives, but can send nothing.
+    /// A node can receive but not send.
     Mute,
-    /// One direction of the link between two nodes is cut.
+    /// The link between two nodes is cut in one direction.
     Oneway,
     Partition,
     Pause,
-    /// A firewall rejects everything between two nodes.
+    /// A firewall rejects all traffic between two nodes.
     Reject,
     Restart,
-    /// One node after the other restarts gracefully.
+    /// Nodes restart gracefully, one at a time.
     RollingRestart,
-    /// A node restarts while its link with another node is cut or rejected.
+    /// A node restarts while its traffic with another node is being dropped or rejected.
     StartBehindCut,
 }
 
 #[cfg(test)]
 impl FaultKind {
-    /// All kinds. Their order decides what each seed draws.
+    /// All fault kinds. Reordering them changes which faults each seed generates.
     pub(crate) const ALL: &[Self] = &[
         Self::Crash,
         Self::Isolate,
@@ -103,16 +102,16 @@ impl FaultKind {
     ];
 }
 
-/// The faults to draw from.
+/// The kinds and lengths of fault to generate.
 #[derive(Clone, Debug)]
 pub(crate) struct FaultMix {
     pub(crate) kinds: Vec<FaultKind>,
-    /// The shortest and the longest fault.
     pub(crate) durations: RangeInclusive<Duration>,
 }
 
 impl Default for FaultMix {
-    /// Returns the faults of scenarios and chaos tests. Their order decides what each seed draws.
+    /// Returns the mix used by scenarios and chaos tests. Reordering it changes which faults each
+    /// seed generates.
     fn default() -> Self {
         Self {
             kinds: vec![
@@ -135,7 +134,7 @@ impl Default for FaultMix {
 }
 
 impl ChaosSpec {
-    /// Returns the faults from `start` on.
+    /// Generates random faults, beginning at `start`.
     pub(crate) fn entries(
         &self,
         start: Duration,
@@ -164,7 +163,7 @@ impl ChaosSpec {
     }
 }
 
-/// Draws the nodes of a fault. Most kinds are one entry of the timeline.
+/// Picks the nodes for a fault and returns its timeline entries. Most kinds need only one.
 fn random_entries(
     kind: FaultKind,
     at: Duration,
@@ -177,7 +176,7 @@ fn random_entries(
     let two = |rng: &mut SimRng| {
         let mut others = nodes.to_vec();
         let first = others.remove(rng.below(nodes.len()));
-        // In a scenario with one node, its link with itself is cut, which has no effect.
+        // With only one node, this cuts the node's link to itself, which has no effect.
         let second = others.get(rng.below(others.len().max(1)));
         [first, second.copied().unwrap_or(first)]
     };
@@ -249,7 +248,7 @@ fn random_entries(
     })]
 }
 
-/// Restarts as many nodes gracefully as fit into `lasts`, and at least one.
+/// Gracefully restarts as many nodes as `lasts` allows, but always at least one.
 fn rolling_restart(at: Duration, lasts: Duration, nodes: &[NodeId]) -> Vec<TimelineEntry> {
     let count = u32::try_from(nodes.len()).unwrap_or(u32::MAX);
     let turn = (lasts / count).max(ROLLING_TURN_MIN).min(lasts);

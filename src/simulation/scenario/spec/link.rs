@@ -1,4 +1,4 @@
-//! [`LinkSpec`]: the properties of links between nodes.
+//! Scenario syntax for link properties.
 
 use std::time::Duration;
 
@@ -38,7 +38,7 @@ pub struct LinkSpec {
 const DEFAULT_QUEUE_SIZE: ByteSize = ByteSize(256 * 1024);
 
 impl LinkSpec {
-    /// Returns everything that it changes.
+    /// Returns one effect for each property that is set.
     pub(crate) fn effects(&self) -> Vec<FaultEffect> {
         let queue = self.queue.unwrap_or(DEFAULT_QUEUE_SIZE).0;
         let bandwidth = self.bandwidth.map(|rate| Bandwidth {
@@ -57,7 +57,7 @@ impl LinkSpec {
         effects.into_iter().flatten().collect()
     }
 
-    /// Returns `link` with these changes.
+    /// Returns `link` with these properties applied.
     pub(crate) fn apply_to(&self, mut link: LinkConfig) -> LinkConfig {
         for effect in self.effects() {
             match effect {
@@ -88,7 +88,7 @@ pub enum LatencySpec {
     Drawn(DistributionSpec),
 }
 
-/// The shortest and the longest time.
+/// A minimum and maximum latency.
 #[derive(Clone, Copy, Debug, Deserialize, Serialize)]
 #[serde(try_from = "String", into = "String")]
 pub struct LatencyRange(pub(super) Duration, pub(super) Duration);

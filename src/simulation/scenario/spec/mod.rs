@@ -1,4 +1,4 @@
-//! The types that a scenario file is parsed into, and their validation.
+//! Parsing and validation for scenario files.
 
 pub(super) mod certificate;
 pub(super) mod chaos;

@@ -1,4 +1,4 @@
-//! [`Scenario`] and its parts.
+//! The top-level structure of a scenario file.
 
 use std::time::Duration;
 
@@ -48,8 +48,9 @@ pub struct Scenario {
 }
 
 impl Scenario {
-    /// The length of a scenario that states none, while it is checked and planned. It is longer
-    /// than any run, but shorter than the end of an entry that never ends.
+    /// A placeholder duration, used to validate and plan scenarios that don't set one.
+    ///
+    /// It is longer than any real run, but still falls before the end time of a never-ending entry.
     pub(crate) const UNLIMITED: DurationSpec = DurationSpec(Duration::from_secs(u32::MAX as u64));
 }
 

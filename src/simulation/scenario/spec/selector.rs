@@ -1,5 +1,5 @@
-//! Sets of nodes, such as `n3`, `n2..n5`, `group:a` and `not:random:25%`. [`NodeTable`] has the
-//! nodes of a scenario.
+//! Node selectors such as `n3`, `n2..n5`, `group:a` and `not:random:25%`, and the [`NodeTable`]
+//! they are resolved against.
 
 use std::fmt;
 use std::ops::Index;
@@ -32,16 +32,16 @@ enum SelectorText {
     Several(Vec<String>),
 }
 
-/// One part of a [`NodeSelector`].
+/// A single term in a [`NodeSelector`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum SelectorTerm {
     /// `all`
     All,
     /// `group:NAME`
     Group(String),
-    /// `majority`: the smallest number of nodes that is more than half. The seed draws them.
+    /// `majority`: a random set just large enough to be more than half the nodes.
     Majority,
-    /// `minority`: the largest number of nodes that is less than half. The seed draws them.
+    /// `minority`: a random set just small enough to be less than half the nodes.
     Minority,
     /// `n3`
     Node(u32),
@@ -51,9 +51,9 @@ enum SelectorTerm {
     Random(u32),
     /// `random:25%`
     RandomShare(Percentage),
-    /// `n2..n5`, including both ends.
+    /// `n2..n5`, inclusive.
     Range(u32, u32),
-    /// `rest`: the nodes that are in no other set of a list of sets.
+    /// `rest`: the nodes not covered by the other selectors in a list.
     Rest,
     /// `zone:NAME`
     Zone(String),
@@ -134,7 +134,6 @@ impl fmt::Display for NodeSelector {
 }
 
 impl NodeSelector {
-    /// Returns the set of these nodes.
     pub(crate) fn from_nodes(nodes: &[NodeId]) -> Self {
         Self(
             nodes
@@ -144,12 +143,13 @@ impl NodeSelector {
         )
     }
 
-    /// Returns whether the seed draws the nodes.
+    /// Returns whether the selected nodes depend on the seed.
     pub(crate) fn is_random(&self) -> bool {
         self.0.iter().any(SelectorTerm::is_random)
     }
 
-    /// Replaces the set by the numbers of its nodes, unless it has all nodes. Returns the nodes.
+    /// Returns the selected nodes and replaces the selector with an explicit list of them, unless
+    /// it is `all`.
     pub(crate) fn resolve(&mut self, node_table: &NodeTable, rng: &mut SimRng) -> Vec<NodeId> {
         let nodes = node_table.select(self, rng);
         if self.0 != [SelectorTerm::All] {
@@ -158,8 +158,8 @@ impl NodeSelector {
         nodes
     }
 
-    /// Gives nodes other numbers, and removes those without a new number. Returns whether any node
-    /// is left.
+    /// Renumbers nodes, dropping those for which `moved` returns `None`. Returns `false` if the
+    /// selector is left empty.
     pub(crate) fn renumber(&mut self, moved: &dyn Fn(u32) -> Option<u32>) -> bool {
         self.0.retain_mut(|term| match term {
             SelectorTerm::Node(number) => moved(*number).map(|to| *number = to).is_some(),
@@ -179,18 +179,18 @@ impl SelectorTerm {
     }
 }
 
-/// The nodes of a scenario.
+/// A scenario's nodes.
 #[derive(Clone, Debug)]
 pub(crate) struct NodeTable(Vec<Arc<NodeSpec>>);
 
-/// The description of a node, which is the same for all nodes of its group.
+/// A node's configuration, shared by all nodes in its group.
 #[derive(Clone, Debug)]
 pub struct NodeSpec {
-    /// The kind of node.
+    /// Whether the node is a broker or a gateway.
     pub role: Role,
-    /// True if it uses TLS. This overrides its settings.
+    /// Whether the node uses TLS. This takes precedence over `config`.
     pub tls: bool,
-    /// Its settings. Later ones override earlier ones.
+    /// Layers of settings, with later layers overriding earlier ones.
     pub config: Vec<ConfigOverrides>,
     pub(crate) group: Option<String>,
     pub(crate) zone: Option<String>,
@@ -200,7 +200,7 @@ pub struct NodeSpec {
 }
 
 impl NodeSpec {
-    /// Describes a node of a group, or any node if there are no groups.
+    /// Builds the spec for a node in `group`, or for every node if there are no groups.
     fn new(nodes: &NodesSpec, group: Option<&GroupSpec>) -> Arc<Self> {
         let config = [Some(&nodes.config), group.map(|group| &group.config)];
         let contacts = group.and_then(|group| group.contacts.clone());
@@ -217,7 +217,7 @@ impl NodeSpec {
         })
     }
 
-    /// Returns whether the node is in the group or the zone of a term.
+    /// Returns whether the node is in the group or zone named by `term`.
     fn is_in(&self, term: &SelectorTerm) -> bool {
         match term {
             SelectorTerm::Group(name) => self.group.as_ref() == Some(name),
@@ -227,13 +227,12 @@ impl NodeSpec {
     }
 }
 
-/// Returns the number of a node in a scenario: `n1` is the first one.
+/// Returns a node's number in the scenario, starting from 1 for `n1`.
 pub(crate) fn node_number(node: NodeId) -> u32 {
     node.0 + 1
 }
 
 impl NodeTable {
-    /// Creates the nodes of a scenario, in the order of their numbers.
     pub(crate) fn new(nodes: &NodesSpec) -> Self {
         let groups = nodes.groups.iter().map(|group| (group.count, Some(group)));
         let alike = nodes.count.map(|count| (count, None));
@@ -251,7 +250,7 @@ impl NodeTable {
         NodeId::first(self.len()).zip(self.0.iter().map(Arc::as_ref))
     }
 
-    /// Returns the nodes of each group with their description.
+    /// Returns each group's nodes along with their shared spec.
     pub(crate) fn groups(&self) -> impl Iterator<Item = (Vec<NodeId>, &NodeSpec)> {
         let mut nodes = NodeId::first(self.len());
         let groups = self.0.chunk_by(Arc::ptr_eq);
@@ -263,7 +262,7 @@ impl NodeTable {
         self.0.iter_mut().map(Arc::make_mut)
     }
 
-    /// Checks that all nodes of a set exist.
+    /// Checks that a selector only refers to nodes that exist.
     pub(crate) fn validate(&self, set: &NodeSelector) -> Result<(), String> {
         match set.0.iter().find(|term| !self.is_valid_term(term)) {
             Some(term) => Err(format!(
@@ -292,18 +291,17 @@ impl NodeTable {
         }
     }
 
-    /// Returns all nodes.
     pub(crate) fn all(&self) -> Vec<NodeId> {
         NodeId::first(self.len()).collect()
     }
 
-    /// Returns the nodes of a set, in order. `rng` draws the nodes that the set leaves to the
-    /// seed.
+    /// Returns the selected nodes in ascending order. Random terms are resolved using `rng`.
     pub(crate) fn select(&self, set: &NodeSelector, rng: &mut SimRng) -> Vec<NodeId> {
         self.select_excluding(set, &[], rng)
     }
 
-    /// Returns the nodes of each set. `rest` has the nodes that no other set has.
+    /// Resolves a list of selectors together, so that `rest` gets the nodes that no other selector
+    /// chose.
     pub(crate) fn select_each(&self, sets: &[NodeSelector], rng: &mut SimRng) -> Vec<Vec<NodeId>> {
         let mut taken = Vec::new();
         let mut groups = vec![Vec::new(); sets.len()];
@@ -366,8 +364,7 @@ impl NodeTable {
         nodes
     }
 
-    /// Draws `wanted` nodes. All combinations are equally likely, because these are the first steps
-    /// of a Fisher-Yates shuffle.
+    /// Picks `wanted` nodes uniformly at random, using a partial Fisher-Yates shuffle.
     fn sample(&self, wanted: u32, rng: &mut SimRng) -> Vec<NodeId> {
         let mut nodes = self.all();
         let wanted = (wanted as usize).min(nodes.len());

@@ -1,4 +1,4 @@
-//! The settings of a node, which the scenario gives in the form of a configuration file.
+//! Node settings, which scenarios write in the same syntax as a configuration file.
 
 use std::path::Path;
 
@@ -21,8 +21,8 @@ use phalanx_gossip::member::{MemberId, Role};
 pub struct ConfigOverrides(#[cfg_attr(test, schemars(with = "Json"))] pub Spanned<Json>);
 
 impl ConfigOverrides {
-    /// Returns an error for a name that is not a setting. A configuration file may have settings of
-    /// other programs, but a scenario has no use for them.
+    /// Rejects top-level keys that aren't Phalanx settings. A configuration file may be shared with
+    /// other programs, but a scenario never is.
     pub(crate) fn find_error(&self) -> Option<ScenarioLineError> {
         let name = self
             .0
@@ -35,8 +35,8 @@ impl ConfigOverrides {
         Some((self.0.referenced.line(), message))
     }
 
-    /// Returns the settings in the form that the configuration reads. All settings have the line of
-    /// the first one.
+    /// Converts the settings into the tree that the config loader expects. Every setting is given
+    /// the position of the first.
     fn tree(&self) -> YamlNode {
         let start = self.0.referenced;
         let [line, column] = [start.line(), start.column()].map(|at| at.max(1) as usize);
@@ -68,7 +68,7 @@ fn node(value: &Json, at: FilePosition) -> YamlNode {
     YamlNode { at, content }
 }
 
-/// Returns the member id of a node. `n3` is the broker with node id 3, or the gateway `n3`.
+/// Returns a node's member id. For example, `n3` has id `3` as a broker and `n3` as a gateway.
 pub(crate) fn member_id(node: NodeId, role: Role) -> MemberId {
     let id = match role {
         Role::Broker => node_number(node).to_string(),
@@ -77,14 +77,14 @@ pub(crate) fn member_id(node: NodeId, role: Role) -> MemberId {
     MemberId::new(&id).expect("generated ids are valid")
 }
 
-/// Returns whether the voters come from the setting `voters`, and not from `clusterSize`.
+/// Returns whether the voters are listed in `voters` rather than derived from `clusterSize`.
 fn has_listed_voters(config: &LoadedConfig) -> bool {
     let mut settings = config.settings.iter();
     settings.any(|setting| setting.key.path.ends_with(".voters") && !setting.values.is_empty())
 }
 
 impl NodeTable {
-    /// Returns an explanation if a node's settings name a voter that does not exist.
+    /// Returns an error message if `config` lists a voter that doesn't exist.
     pub(crate) fn find_unknown_voter(&self, config: &LoadedConfig) -> Option<String> {
         if !has_listed_voters(config) {
             return None;
@@ -103,8 +103,8 @@ impl NodeTable {
 }
 
 impl NodeSpec {
-    /// Returns the settings of a node. Those in `overrides` override those of the scenario. With
-    /// TLS, they name files that nobody opens.
+    /// Loads a node's settings, with `overrides` taking precedence over the scenario's. The TLS
+    /// file paths are placeholders and are never opened.
     pub(crate) fn settings(
         &self,
         overrides: Option<&ConfigOverrides>,
@@ -131,7 +131,7 @@ impl NodeSpec {
             .collect();
         let mappings: Vec<&YamlNode> = trees.iter().collect();
         let mut loaded = phalanx_config::load_mappings(self.role, file, &mappings, environment)?;
-        // `clusterSize` numbers the voters from 0, but a scenario numbers its brokers from 1.
+        // `clusterSize` numbers voters from 0, but scenarios number brokers from 1.
         if !has_listed_voters(&loaded) {
             for (voter, number) in loaded.node.voters.iter_mut().zip(0..) {
                 *voter = member_id(NodeId(number), Role::Broker);
@@ -142,8 +142,7 @@ impl NodeSpec {
 }
 
 impl ScenarioCase {
-    /// Returns the description of each node in the scenario and its contact points, in the order of
-    /// the numbers.
+    /// Iterates over each node's spec and contact points, in node order.
     pub fn members(&self) -> impl Iterator<Item = (&NodeSpec, Vec<NodeId>)> {
         let mut rng = SimRng::new(self.seed, "contact points");
         self.node_table.members().map(move |(_, member)| {

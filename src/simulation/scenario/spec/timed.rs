@@ -1,7 +1,7 @@
-//! [`TimedEntry`]: a mapping with one condition or fault. The other keys are its times.
+//! Parses mappings that combine one fault or condition with timing keys.
 //!
-//! `#[serde(flatten)]` reads such mappings too, but its errors name neither the line nor the
-//! possible keys.
+//! `#[serde(flatten)]` can parse these too, but its errors don't include the line number or the
+//! expected keys.
 
 use std::fmt;
 use std::marker::PhantomData;
@@ -15,13 +15,13 @@ use serde_saphyr::Spanned;
 #[derive(Clone, Debug, Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "{When}", extend("unevaluatedProperties" = false)))]
 pub struct TimedEntry<When, What> {
-    /// The line on which it begins.
+    /// The line on which the entry starts.
     #[serde(skip)]
     pub line: u64,
     /// When the fault happens, or when the condition must hold.
     #[serde(flatten)]
     pub when: When,
-    /// The fault or the condition.
+    /// The fault or condition.
     #[serde(flatten)]
     pub what: What,
 }
@@ -77,18 +77,19 @@ where
         })?;
         match what {
             Some(what) => Ok(TimedParts(when, what)),
-            // No variant has an empty name, so this is the error that lists all of them.
+            // No variant has an empty name, so this produces an error that lists them all.
             None => What::deserialize(StrDeserializer::new("")).map(|what| TimedParts(when, what)),
         }
     }
 }
 
-/// The keys of a mapping that are fields of a struct. The remaining key is a variant of `What`.
+/// Passes a mapping's timing keys through to a struct, and parses the remaining key as a variant of
+/// `What`.
 struct TimedFieldSplitter<'w, M, What> {
     map: M,
     names: &'static [&'static str],
     what: &'w mut Option<What>,
-    /// The key of the variant that is read next.
+    /// The variant key to yield next.
     variant: Option<String>,
 }
 

@@ -1,4 +1,4 @@
-//! [`TimelineEntry`]: a fault and its times. [`TimeRef`]: a time that can depend on another entry.
+//! Timeline entries, and time references that can be relative to other entries.
 
 use std::time::Duration;
 
@@ -8,10 +8,10 @@ use super::fault::FaultSpec;
 use super::timed::TimedEntry;
 use super::units::DurationSpec;
 
-/// An entry of the timeline: a fault and its times.
+/// A fault and its schedule.
 pub type TimelineEntry = TimedEntry<FaultSchedule, FaultSpec>;
 
-/// The times of a fault.
+/// When a fault happens and how long it lasts.
 #[derive(Clone, Debug, Default, Deserialize, Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct FaultSchedule {
@@ -33,12 +33,12 @@ pub struct FaultSchedule {
     pub until: Option<DurationSpec>,
 }
 
-/// A time of the run: `10s`, `ID.start`, `ID.end`, or `ID.end + 5s`.
+/// A point in the run, written as `10s`, `ID.start`, `ID.end` or `ID.end + 5s`.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(try_from = "String", into = "String")]
 pub struct TimeRef {
-    /// The entry from which the time counts, and whether it counts from the end of that entry.
-    /// Without it, the time counts from the start of the run.
+    /// The entry that `offset` is relative to, and whether it counts from that entry's end. `None`
+    /// means the start of the run.
     pub(crate) edge: Option<(String, bool)>,
     pub(crate) offset: Duration,
 }
@@ -79,7 +79,7 @@ impl From<TimeRef> for String {
 }
 
 impl TimelineEntry {
-    /// Creates an entry that happens once.
+    /// Creates a non-repeating entry.
     pub(crate) fn once(at: Duration, lasts: Option<Duration>, fault: FaultSpec) -> Self {
         let when = FaultSchedule {
             at: Some(DurationSpec(at)),
@@ -93,12 +93,12 @@ impl TimelineEntry {
         }
     }
 
-    /// Returns the time at which an entry that happens once is over.
+    /// Returns when a non-repeating entry ends.
     pub(crate) fn end(&self) -> Duration {
         self.when.at.unwrap_or_default().0 + self.when.lasts.unwrap_or_default().0
     }
 
-    /// Returns the most faults that it can cause in a run of `duration`.
+    /// Returns the maximum number of faults the entry can produce in a run lasting `duration`.
     pub(crate) fn faults_max(&self, duration: Duration) -> u128 {
         let times = |span: Duration, gap: Duration| span.as_nanos() / gap.as_nanos().max(1) + 1;
         let starts = self.when.every.map_or(1, |every| {
@@ -112,7 +112,8 @@ impl TimelineEntry {
         })
     }
 
-    /// Returns each time at which it begins in a run of `duration`. The first one is `first`.
+    /// Returns the start time of each occurrence, beginning with `first`, in a run lasting
+    /// `duration`.
     pub(crate) fn start_times(&self, first: Duration, duration: Duration) -> Vec<Duration> {
         let last = self.last_start(duration);
         let times = match self.when.every {
@@ -126,7 +127,7 @@ impl TimelineEntry {
             .collect()
     }
 
-    /// Returns the last time at which it can begin in a run of `duration`.
+    /// Returns the latest time an occurrence can start in a run lasting `duration`.
     fn last_start(&self, duration: Duration) -> Duration {
         let until = self.when.until;
         until.map_or(duration, |until| until.0.min(duration))

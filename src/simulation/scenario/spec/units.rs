@@ -1,4 +1,4 @@
-//! Times, shares, sizes and rates in a scenario, each with its unit.
+//! Values with units: durations, percentages, sizes and rates.
 
 use std::time::Duration;
 
@@ -141,7 +141,7 @@ impl From<Ppm> for String {
     }
 }
 
-/// Reads a whole number and its unit, which is the first one of `units` that the text ends with.
+/// Parses an integer with a unit suffix, using the first entry in `units` that matches.
 fn with_unit(text: &str, units: &[(&str, u64)]) -> Option<u64> {
     let (number, factor) = units.iter().find_map(|(unit, factor)| {
         let number = text.strip_suffix(unit)?;

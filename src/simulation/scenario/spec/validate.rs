@@ -1,5 +1,7 @@
-//! Checks of a whole scenario after it was read. Only a run can show that an entry of the timeline
-//! or an expectation has no effect.
+//! Validates a scenario as a whole after it has been parsed.
+//!
+//! Timeline entries and expectations that have no effect can't be detected here, so they are
+//! reported by the run instead.
 
 use std::path::Path;
 
@@ -13,15 +15,14 @@ use crate::scenario::suggest;
 use phalanx_gossip::member::Metadata;
 use phalanx_gossip::wire::refusal::RefusalCode;
 
-/// The most nodes in a scenario.
 const NODES_MAX: u64 = 100_000;
-/// The most faults that one entry of the timeline may cause.
+/// The maximum number of faults that a single timeline entry may expand to.
 const FAULTS_MAX: u128 = 100_000;
 
-/// The line of a mistake, and an explanation.
+/// A line number and an error message.
 pub(crate) type ScenarioLineError = (u64, String);
 
-/// Checks everything but the settings. Returns the nodes.
+/// Validates everything except the values of node settings, and returns the node table.
 pub(crate) fn check(
     scenario: &Scenario,
     text: &str,
@@ -72,7 +73,7 @@ pub(crate) fn check(
     Ok(node_table)
 }
 
-/// Looks for sets with nodes that do not exist.
+/// Checks that selectors only refer to nodes that exist.
 fn check_selectors(
     scenario: &Scenario,
     node_table: &NodeTable,
@@ -117,8 +118,8 @@ fn check_selectors(
     Ok(())
 }
 
-/// Looks for time references to missing entries. An entry may refer to earlier ones, and an
-/// expectation to all.
+/// Checks that time references name existing entries. Entries may only refer to earlier entries,
+/// while expectations may refer to any.
 fn check_time_refs(scenario: &Scenario) -> Result<(), ScenarioLineError> {
     let mut ids: Vec<&str> = Vec::new();
     let check = |moment: &TimeRef, ids: &[&str]| match &moment.edge {
@@ -153,7 +154,7 @@ fn require_known(word: &str, words: &[&str]) -> Result<(), String> {
 }
 
 impl Scenario {
-    /// Returns a mistake in the scenario as a whole, and the key to which it belongs.
+    /// Returns the first top-level error, along with the key it relates to.
     fn find_error(&self, file: &Path) -> Option<(&'static str, String)> {
         let nodes = &self.nodes;
         let expect = &self.expect;

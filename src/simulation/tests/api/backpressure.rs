@@ -1,4 +1,4 @@
-//! Senders that are faster than their receivers.
+//! Tests what happens when a receiver's handlers fail or can't keep up with the sender.
 
 use std::num::NonZeroUsize;
 
@@ -27,7 +27,7 @@ fn failed_one_way_handlers_are_counted_and_logged() {
             for payload in ["1", "fast", "slow"] {
                 messenger.send(&id(2), "parse", payload).await?;
             }
-            // The caller of a request gets the error itself.
+            // A failed request isn't counted or logged, since its caller sees the error.
             messenger.request(&id(2), "parse", "").await.unwrap_err();
             sleep(secs(61)).await;
             assert_eq!(two.messenger().stats().one_way_failures, failures);
@@ -68,7 +68,7 @@ fn failed_broadcasts_are_counted_and_logged() {
     });
 }
 
-/// The flood fills the handler's queue, its half of the window, and the sender's backlog.
+/// The flood fills the handler's queue, the subject's half of the window and the sender's backlog.
 #[test]
 fn slow_handler_delays_no_other_subject() {
     const LONGEST: usize = 4 << 20;

@@ -1,4 +1,5 @@
-//! Broadcasts and requests to many members, of which one is silent.
+//! Tests that an unresponsive member doesn't hold up broadcasts and requests to the rest of the
+//! cluster.
 
 use std::error::Error;
 
@@ -12,7 +13,7 @@ use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_messages::MessageError;
 use phalanx_node::{Node, Request};
 
-/// Starts three members that echo requests. The third one is paused, but still in all views.
+/// Starts three members that echo requests, then pauses the third while it's still in every view.
 async fn cluster(network: &Testbed) -> Result<[Node; 3], Box<dyn Error + Send + Sync>> {
     let nodes = [
         network.node(1).start().await?,

@@ -1,4 +1,5 @@
-//! What a program learns about the other members from its node.
+//! Tests what a node tells its application about other members: view changes, metadata events and
+//! round-trip times.
 
 use tokio::time::sleep;
 
@@ -90,7 +91,7 @@ fn metadata_change_causes_one_event() {
                 names.push(event.name());
             }
         }
-        // The update is the drain.
+        // `MemberUpdated` comes from the drain.
         let expected = [
             "MetadataChanged",
             "MetadataChanged",

@@ -1,4 +1,7 @@
-//! A graceful leave of whole nodes loses nothing.
+//! Tests that a graceful leave loses no messages, streams or metadata.
+//!
+//! These tests run complete nodes on the testbed, in many cases repeating over plaintext, TLS, QUIC
+//! and with UDP disabled.
 
 use std::error::Error;
 use std::num::NonZeroUsize;
@@ -19,10 +22,10 @@ use phalanx_test_support::seeds;
 
 pub(super) type TestResult<T = ()> = Result<T, Box<dyn Error + Send + Sync>>;
 
-/// This is longer than any leave that finishes its work.
+/// Long enough for any leave to finish its work.
 const TIMEOUT: Duration = secs(60);
 
-/// The way in which the members of a cluster reach each other.
+/// The transport configuration under test.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Setup {
     Plaintext,
@@ -49,7 +52,8 @@ fn config(network: &Testbed, setup: Setup, number: usize) -> TestResult<NodeConf
     Ok(config)
 }
 
-/// Starts the members 1 to `N`, which echo requests. The third one can be paused.
+/// Starts members 1 to `N` with an echo handler. Member 3 runs in its own process so that it can be
+/// paused.
 pub(super) async fn cluster<const N: usize>(
     network: &Testbed,
     setup: Setup,
@@ -71,7 +75,7 @@ pub(super) async fn cluster<const N: usize>(
     Ok(nodes.try_into().expect("there are N"))
 }
 
-/// Registers a handler that counts the messages of a subject.
+/// Registers a handler that counts the messages received on `subject`.
 pub(super) fn counter(node: &Node, subject: &str) -> Arc<Mutex<usize>> {
     let count = Arc::new(Mutex::new(0));
     let add = async |count: Arc<Mutex<usize>>, _| *count.lock() += 1;
@@ -95,7 +99,7 @@ pub(super) const fn millis(millis: u64) -> Duration {
     Duration::from_millis(millis)
 }
 
-/// Returns how many lines of the run's log contain this text.
+/// Counts the occurrences of `text` in the run's log.
 pub(super) fn log_lines(network: &Testbed, text: &str) -> usize {
     network.transcript().to_string().matches(text).count()
 }
@@ -122,7 +126,7 @@ fn leave_delivers_broadcast_without_connections() {
     });
 }
 
-/// One subject gets half of the 1,024 slots of a connection, and the handler is slow.
+/// A single subject can only use half of a connection's 1,024 slots, and the handler is slow.
 #[test]
 fn leave_delivers_broadcasts_that_wait_for_credit() {
     for_each_seed(seeds(1..=5), async |network| {
@@ -139,7 +143,7 @@ fn leave_delivers_broadcasts_that_wait_for_credit() {
     });
 }
 
-/// The member is silent for longer than the leave waits for its confirmation.
+/// The peer stays paused for longer than the leave waits for it to confirm.
 #[test]
 fn leave_waits_for_calls_that_are_dialing() {
     for_each_setup(async |network, setup| {
@@ -169,7 +173,8 @@ fn leave_waits_for_calls_that_are_dialing() {
     });
 }
 
-/// A write causes a message to the node itself, whose handler tells the others.
+/// The write handler sends a message to its own node, and that message's handler then notifies the
+/// other member.
 #[test]
 fn leave_finishes_work_that_handlers_start() {
     for_each_setup(async |network, setup| {
@@ -251,7 +256,7 @@ fn dropped_node_finishes_its_work() {
     });
 }
 
-/// The leaving member has an idle connection with the third one.
+/// The leaving node holds an idle connection to the silent member.
 #[test]
 fn live_member_refuses_nothing_beside_silent_one() {
     for fault in [Testbed::pause, Testbed::blackhole] {
@@ -275,7 +280,7 @@ fn live_member_refuses_nothing_beside_silent_one() {
     }
 }
 
-/// The dial of the request takes longer than a leave waits for a nearby member.
+/// Dialing for the request takes longer than a leave would wait for a nearby member.
 #[test]
 fn leaving_node_serves_distant_member() {
     for_each_seed(seeds(1..=5), async |network| {
@@ -288,7 +293,7 @@ fn leaving_node_serves_distant_member() {
     });
 }
 
-/// The node delays the second change, because it has just published the first.
+/// Having just published the first change, the node holds back the second.
 #[test]
 fn last_metadata_arrives_before_leave() {
     for_each_setup(async |network, setup| {
@@ -414,7 +419,8 @@ fn drain_waits_for_last_metadata() {
             assert_eq!(one.drain(TIMEOUT).await.unconfirmed, []);
             value(&two, 1, "position")
         };
-        // Without this, the test would also pass if `drain` waited only for its own record.
+        // Prove that the record arrives before the metadata. Otherwise the test would pass even if
+        // `drain` only waited for the record.
         let soon_after_record = async {
             two.wait_until(|live| live.len() == 1).await.unwrap();
             sleep(millis(50)).await;
@@ -491,7 +497,7 @@ fn timed_out_leave_reports_queued_messages_without_starting_them() {
 fn leave_opens_no_connections() {
     for_each_setup(async |network, setup| {
         let [one, _others @ ..] = cluster::<4>(&network, setup).await?;
-        // Idle connections are opened as members are probed.
+        // Wait for probing to open the idle connections.
         sleep(secs(10)).await;
         let handshakes = AdminHandle::new(&one).handshakes();
         one.set_metadata("state", "done").await?;
@@ -516,7 +522,7 @@ fn last_metadata_reaches_unconnected_members() {
     });
 }
 
-/// Retransmissions delay some requests, so the confirmation of the drain overtakes them.
+/// Retransmissions delay some requests enough for the drain confirmation to overtake them.
 #[test]
 fn rolling_restart_under_loss_refuses_no_request() {
     for_each_setup(async |network, setup| {

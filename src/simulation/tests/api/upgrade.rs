@@ -1,4 +1,5 @@
-//! The simulated next release is rolled into a cluster of whole nodes, and out again.
+//! Tests a rolling upgrade to the simulated next release, and the rollback, while complete nodes
+//! keep serving requests.
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::task::JoinHandle;
@@ -18,7 +19,7 @@ use phalanx_test_support::seeds;
 
 const MEMBERS: usize = 3;
 
-/// A node, and the task that sends its requests.
+/// A node and the task that generates its load.
 struct Program {
     node: Node,
     is_next: bool,
@@ -32,7 +33,7 @@ impl Program {
         number: usize,
         is_next: bool,
     ) -> TestResult<Self> {
-        // The proofs of the token cover the hellos with their new fields.
+        // Use a join token, since its proofs cover the hellos, including their new fields.
         let builder = network.node(number).token("k3Jq9vXw2LmZp7Rt5YbN");
         let builder = builder
             .voters(1..=MEMBERS)
@@ -74,8 +75,9 @@ impl Program {
     }
 }
 
-/// Sends requests to all live members until the node has stopped. A request may fail only while one
-/// of its ends leaves, and only before it is sent.
+/// Keeps sending requests to every live member until the node stops.
+///
+/// A request may only fail if it was never sent and its sender or recipient is leaving.
 async fn send_requests(node: Node) -> TestResult {
     let mut replies = 0;
     while node.health_check().await {
@@ -103,12 +105,12 @@ async fn send_requests(node: Node) -> TestResult {
     Ok(())
 }
 
-/// Checks that each node has the record and the metadata of each, and can exchange a stream with it.
+/// Checks that every node has every member's record and metadata, and can open a stream to it.
 async fn check(programs: &[Program]) -> TestResult {
     for Program { node, .. } in programs {
         node.wait_until(|live| live.len() == MEMBERS).await?;
     }
-    // Each member is probed in this time.
+    // Wait long enough for every member to be probed.
     sleep(secs(3)).await;
     for (from, to) in programs
         .iter()

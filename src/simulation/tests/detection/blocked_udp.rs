@@ -1,4 +1,5 @@
-//! Tests of firewalls that pass TCP but not UDP, and of faults that must not be mistaken for one.
+//! Tests that nodes detect a firewall that blocks UDP but allows TCP, and don't mistake packet loss
+//! or restarts for one.
 
 use std::time::Duration;
 
@@ -87,7 +88,7 @@ fn packet_loss_is_not_blamed_on_a_firewall() {
 fn rolling_restart_is_not_blamed_on_a_firewall() {
     for seed in seeds(1..=10) {
         let (mut network, nodes) = formed(MEMBERS, NetworkOptions::default(), seed);
-        // The first member is the only contact point.
+        // Skip the first member, which is the only contact point.
         for node in &nodes[1..] {
             network.crash(*node);
             network.run_for(Duration::from_millis(150)).unwrap();

@@ -1,4 +1,5 @@
-//! Tests of clusters in which some links are broken, while all processes run.
+//! Tests clusters whose members are running but can't all reach one another. Most cases are inline
+//! scenarios, run with several seeds.
 
 use std::path::Path;
 
@@ -10,7 +11,7 @@ use crate::{FaultEffect, for_each_seed};
 use phalanx_node::Node;
 use phalanx_test_support::{repository, seeds};
 
-/// Runs a scenario with each seed. `steps` has everything but the name and the description.
+/// Runs a scenario once per seed. `steps` is its YAML without the header fields.
 #[track_caller]
 fn assert_passes(steps: &str, seeds: impl IntoIterator<Item = u64>) {
     let text = format!("version: 1\nname: test\nabout: A test.\ncost: quick\n{steps}");
@@ -65,7 +66,7 @@ expect:
     assert_passes(scenario, seeds(1..=20));
 }
 
-/// The new process leaves before its probes have revealed the firewall.
+/// The restarted node leaves before its probes have had time to detect the firewall.
 #[test]
 fn leave_soon_after_restart_is_heard_with_udp_blocked() {
     let scenario = "
@@ -119,7 +120,7 @@ expect:
 fn broken_link_between_three_sites_kills_nobody() {
     let path = repository().join("simulations/quorum/three-sites-one-link-cut.yaml");
     let scenario = LoadedScenario::load(&path).unwrap();
-    // With these seeds, both relays of a final check were behind the broken link.
+    // These seeds once put both relays for a final check behind the broken link.
     for seed in seeds([56, 100, 120, 144, 147]) {
         let case = scenario.case(seed);
         let outcome = run(&case, &mut SimRunner::new(&case));
@@ -127,7 +128,8 @@ fn broken_link_between_three_sites_kills_nobody() {
     }
 }
 
-/// The restarted node never reaches the other site directly, and most relays are in its own.
+/// The restarted node can never reach the other site directly, and most candidate relays are on its
+/// own side.
 #[test]
 fn restart_behind_broken_link_kills_nobody() {
     let scenario = "
@@ -151,13 +153,13 @@ network: {default: {latency: 10ms..15ms}}
 timeline: [{at: 20s, cut: {a: n1..n8, b: n9..n16}, for: 90s}]
 expect: {always: [{never: {who: all, as: dead}}]}
 ";
-    // With the first five seeds, gossip did not carry a suspicion or its refutation across the broken
-    // link, and both relays of the final check were in the accuser's own site.
+    // These five seeds used to fail: a suspicion or its refutation never crossed the broken link,
+    // and both relays for the final check were in the accuser's own site.
     let failed = [25, 40, 118, 123, 944];
     assert_passes(scenario, seeds(failed.into_iter().chain(1..=10)));
 }
 
-/// The relays that have reached members behind the first cut are behind the second one.
+/// The relays that worked around the first broken link end up behind the second.
 #[test]
 fn moving_broken_link_kills_nobody() {
     let scenario = "
@@ -169,13 +171,14 @@ timeline:
   - {at: 13s, cut: {a: n1..n2, b: n4..n10}}
 expect: {always: [{never: {who: all, as: dead}}]}
 ";
-    // These seeds fail if such a relay replaces a responder in the final check. About one in 100
-    // others fails anyway, because only one member still has a path to both sides.
+    // These seeds fail if the final check picks one of those stale relays over a responsive member.
+    // About 1 in 100 other seeds fails regardless, since only one member can still reach both
+    // sides.
     assert_passes(scenario, seeds([24, 44, 67, 141, 172]));
 }
 
-/// A network policy lets a newcomer reach one of the members only after 12 s. The dials that failed
-/// until then must not delay later ones.
+/// A network policy keeps a newcomer from reaching one of the members for 12 s. The dials that fail
+/// in the meantime must not delay later attempts.
 #[test]
 fn requests_succeed_once_link_to_newcomer_opens() {
     for effect in [FaultEffect::Reject, FaultEffect::Cut] {
@@ -209,7 +212,7 @@ fn requests_succeed_once_link_to_newcomer_opens() {
             for rule in rules {
                 network.remove_rule(rule);
             }
-            // These are the bounds of the `RequestSucceedsSoonAfterFault` guarantee.
+            // These limits come from the `RequestSucceedsSoonAfterFault` guarantee.
             sleep(secs(5)).await;
             for (node, to) in &pairs {
                 timeout(secs(2), node.messenger().request(to, "ping", "")).await??;

@@ -1,6 +1,7 @@
-//! The time until members learn that another one is gone, and the absence of false suspicions.
+//! Tests how quickly members detect a failure, and that they don't suspect healthy members.
 //!
-//! These are a few runs of each case. `cargo bench --bench papers -- verdicts` has thousands.
+//! Each case only runs a few times here. For thousands of runs, use
+//! `cargo bench --bench papers -- verdicts`.
 
 use std::collections::BTreeSet;
 
@@ -11,8 +12,8 @@ use phalanx_gossip::member::MemberState;
 use phalanx_gossip::swim::SwimConfig;
 use phalanx_test_support::seeds;
 
-/// Returns an idle cluster. Its age depends on the seed, so that the test does not always begin at
-/// the same point of a probe round.
+/// Returns an idle cluster whose age varies with the seed, so that tests start at different points
+/// in a probe round.
 fn idle_cluster(count: u32, seed: u64) -> (Network, Vec<NodeId>) {
     let (mut network, nodes) = formed(count, NetworkOptions::default(), seed);
     let phase = Duration::from_millis(seed * 370);
@@ -20,7 +21,8 @@ fn idle_cluster(count: u32, seed: u64) -> (Network, Vec<NodeId>) {
     (network, nodes)
 }
 
-/// Silences the last `gone` nodes at once. Returns how long it takes until all others know that.
+/// Takes down the last `gone` nodes simultaneously and returns how long it takes every survivor to
+/// notice.
 fn detection_time(lose: fn(&mut Network, NodeId), count: u32, gone: usize, seed: u64) -> Duration {
     let (mut network, nodes) = idle_cluster(count, seed);
     let (left, gone) = nodes.split_at(nodes.len() - gone);
@@ -35,7 +37,7 @@ fn detection_time(lose: fn(&mut Network, NodeId), count: u32, gone: usize, seed:
     took.unwrap_or_else(|| panic!("{}", network.transcript()))
 }
 
-/// Returns the nodes, except `but`, that have declared one of `subjects` dead.
+/// Returns the nodes other than `but` that have declared any of `subjects` dead.
 fn death_declarers(network: &Network, subjects: &[NodeId], but: NodeId) -> Vec<NodeId> {
     let changes = network.transcript().changes();
     changes
@@ -78,11 +80,11 @@ fn crash_on_busy_host_is_detected_within_second() {
     }
 }
 
-/// Pauses a process for a second, and kills it. Returns the time that each other member needs to
-/// know it, in ascending order.
+/// Pauses a process for a second and then kills it. Returns each survivor's detection time, in
+/// ascending order.
 fn detection_times_after_stall(count: u32, seed: u64) -> Vec<Duration> {
     let (mut network, nodes) = idle_cluster(count, seed);
-    // By then, all members are connected, and have closed the connections that they do not need.
+    // Give the members time to connect and to close any surplus connections.
     network.run_for(secs(30)).unwrap();
     let killed = *nodes.last().unwrap();
     network.pause(killed);
@@ -108,7 +110,8 @@ fn small_cluster_detects_kill_after_stall_at_once() {
     }
 }
 
-/// The kernel resets the only connection of a member that has sent something during the stall.
+/// If a member sent anything during the stall, the kernel resets its only connection instead of
+/// closing it cleanly.
 #[test]
 fn few_members_detect_kill_after_stall_late() {
     assert_few_members_detect_kill_late(12);
@@ -219,7 +222,7 @@ fn partition_gets_short_final_checks() {
     let (mut network, nodes) = idle_cluster(40, 1);
     let (left, right) = nodes.split_at(20);
     network.add_rule(FaultRule::partition(&[left, right]));
-    // All suspicions are confirmed by now, and none has reached its final check.
+    // By now every suspicion has been confirmed, but none has reached its final check.
     network.run_for(secs(5)).unwrap();
     let ping_reqs = |network: &Network| {
         let traffic = left.iter().map(|node| network.traffic(*node));
@@ -233,7 +236,7 @@ fn partition_gets_short_final_checks() {
         left.iter()
             .all(|node| network.live_members_seen_by(*node) == 20)
     );
-    // A full check has two ping-reqs for each pair.
+    // A full check would send two ping-reqs per pair.
     let sent = ping_reqs(&network) - before;
     assert!(sent < 20 * 20, "{sent}");
 }

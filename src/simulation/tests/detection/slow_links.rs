@@ -1,11 +1,11 @@
-//! Connections that are slow but work are not replaced again and again.
+//! Tests that nodes don't keep replacing connections that are slow but working.
 
 use std::time::Duration;
 
 use crate::tests::{formed, secs};
 use crate::{FaultEffect, FaultRule, Latency, Network, NetworkOptions, PacketKind};
 
-/// Counts the handshake frames that all nodes have sent.
+/// Counts the handshake frames sent across the whole cluster.
 fn handshake_frames(network: &Network) -> u64 {
     let sent = |node| network.traffic(node).sent(PacketKind::Admission).packets;
     network.nodes().into_iter().map(sent).sum()
@@ -15,10 +15,10 @@ fn handshake_frames(network: &Network) -> u64 {
 fn long_round_trips_cause_no_repeated_handshakes() {
     let (mut network, _) = formed(3, NetworkOptions::default(), 1);
     network.run_for(secs(20)).unwrap();
-    // A round trip takes 1.8 s, which is more than the shortest stall timeout.
+    // This makes a round trip take 1.8 s, longer than the minimum stall timeout.
     let delay = FaultEffect::Delay(Latency::constant(Duration::from_millis(900)));
     network.add_rule(FaultRule::everywhere(None, delay));
-    // Each node measures the round-trip time to each other one.
+    // Give every node time to measure its round-trip times.
     network.run_for(secs(180)).unwrap();
     let before = handshake_frames(&network);
     network.run_for(secs(120)).unwrap();

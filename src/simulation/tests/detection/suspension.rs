@@ -1,4 +1,5 @@
-//! A node that may have been suspended passes on only members that have responded since.
+//! Tests that a node waking from a possible suspension only passes on members that it has heard
+//! from since.
 
 use std::path::Path;
 

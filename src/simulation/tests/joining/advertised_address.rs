@@ -1,6 +1,7 @@
-//! Whole nodes choose their advertised addresses while DNS and their interfaces change.
+//! Tests how complete nodes choose an address to advertise while DNS records and network interfaces
+//! change under them.
 //!
-//! The host of member N has the address 10.0.0.N, and its name is `nN`.
+//! Member N runs on a host named `nN` with the address 10.0.0.N.
 
 use std::error::Error;
 use std::net::IpAddr;
@@ -15,15 +16,15 @@ use phalanx_test_support::seeds;
 
 type TestResult<T> = Result<T, Box<dyn Error + Send + Sync>>;
 
-/// The time within which the cluster is whole after DNS and interfaces are right.
+/// How long the cluster may take to recover once DNS and the interfaces are back to normal.
 const RECOVERY_TIMEOUT: Duration = secs(15);
-/// It is longer than the minute for which a node distrusts an answer.
+/// Long enough to outlast the minute that a node distrusts a DNS answer for.
 const LONG_FAULT: Duration = secs(75);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 const PRIVATE: [&str; 2] = ["10.0.0.1", "10.0.0.2"];
 const PUBLIC: [&str; 2] = ["198.51.100.1", "198.51.100.2"];
 const NAMES: [&str; 2] = ["n1", "n2"];
-/// An address in a network that no host has.
+/// An address outside every host's networks.
 const INGRESS: &str = "203.0.113.7";
 
 /// Whether each node is given a host name.
@@ -37,7 +38,7 @@ fn ip(text: &str) -> IpAddr {
     text.parse().unwrap()
 }
 
-/// The hosts of the members n1 and n2.
+/// The hosts that n1 and n2 run on.
 struct Site {
     network: Testbed,
     has_tls: bool,
@@ -61,7 +62,7 @@ fn for_each_site(test: impl AsyncFn(Site) -> TestResult<()>) {
 }
 
 impl Site {
-    /// Starts a node on the wildcard address, which advertises `name` if there is one.
+    /// Starts a node bound to the wildcard address, advertising `name` if given.
     async fn start(&self, id: &str, name: Option<&str>, contacts: &[&str]) -> TestResult<Node> {
         let builder = self.network.node(id);
         let mut config = builder.bind(format!("0.0.0.0:{DEFAULT_PORT}")).config()?;
@@ -89,7 +90,7 @@ impl Site {
     }
 }
 
-/// Returns whether both nodes are ready, and both see both at these addresses.
+/// Returns `true` if both nodes are ready and see themselves and each other at `ips`.
 fn is_whole(nodes: &[Node; 2], ips: [&str; 2]) -> bool {
     let is_seen = |node: &Node, subject: &Node, at| {
         let local = subject.local();
@@ -124,7 +125,7 @@ async fn assert_stays_whole(nodes: &[Node; 2], ips: [&str; 2], time: Duration) {
 
 #[test]
 fn wildcard_dns_takes_no_working_address() {
-    // The record can also lead to one of the hosts, or to loopback.
+    // A wildcard record might also point to one of our hosts, or to loopback.
     for (naming, answer) in [
         (Naming::Named, INGRESS),
         (Naming::Named, PUBLIC[0]),
@@ -205,7 +206,7 @@ fn slow_lookup_does_not_delay_other_contact_points() {
         site.network.delay_dns("slow", LONG_FAULT);
         let two = site.start("n2", None, &["slow", "n1"]).await?;
         assert!(site.network.elapsed() < secs(1), "the start was delayed");
-        // The first dial must fail, so that joining takes a retry.
+        // Let the first dial fail so that the join needs a retry.
         sleep(secs(3)).await;
         let one = site.start("n1", None, &[]).await?;
         wait_until_whole(&[one, two], PRIVATE).await
@@ -226,7 +227,8 @@ fn slow_lookup_does_not_delay_leave() {
     });
 }
 
-/// Each node tests the address of the other, at the same time.
+/// Each name resolves to the wrong pod, so both nodes end up testing each other's address
+/// simultaneously.
 #[test]
 fn pods_outlast_swapped_answers() {
     for_each_site(async |site| {
@@ -256,7 +258,8 @@ fn node_returns_to_regained_private_address() {
     }
 }
 
-/// The first node has no contact point to confirm its address, and without UDP nothing else does.
+/// The first node has no contact point to confirm its address, and with UDP disabled there are no
+/// datagrams to confirm it either.
 #[test]
 fn briefly_lost_route_keeps_address() {
     for has_udp in [true, false] {
@@ -271,7 +274,8 @@ fn briefly_lost_route_keeps_address() {
                     .map(|node| node.local().record().generation)
             };
             let before = generations();
-            // The gaps are out of step with the address checks, so that some cover a check.
+            // Keep the outages out of step with the periodic address check so that some of them
+            // overlap it.
             for id in NAMES.repeat(4) {
                 site.network.remove_route(id);
                 sleep(secs(2)).await;
@@ -302,7 +306,7 @@ fn node_takes_late_private_address() {
 fn node_without_its_address_is_not_ready() {
     for name in [None, Some("n2")] {
         for_each_site(async |site| {
-            // The first node is bound to its address.
+            // Bind the first node to a specific address.
             let mut config = site.network.node("n1").config()?;
             config.tls.take_if(|_| !site.has_tls);
             let one = Node::start(config).await?;
@@ -434,7 +438,8 @@ fn forwarded_address_ignores_wrong_dns_answers() {
     }
 }
 
-/// As with published container ports, connections never come from the advertised addresses.
+/// As with published container ports, a connection's source address never matches the advertised
+/// one.
 #[test]
 fn members_behind_published_ports_form_cluster() {
     let published = ["10.200.0.1", "10.200.0.2"];

@@ -1,5 +1,5 @@
-//! Two clusters have the same name, but no common contact point. The addresses of their members
-//! change hands.
+//! Tests that two clusters with the same name stay separate when one reuses the other's addresses,
+//! and merge only if a node has contact points in both.
 
 use crate::tests::*;
 use std::net::SocketAddr;
@@ -13,7 +13,7 @@ fn add(network: &mut Network, number: u32, contacts: &[u32]) -> NodeId {
     network.add_node(plain_options(number), None, contacts.collect())
 }
 
-/// Starts a cluster of nodes 0, 1 and 2, and one of nodes 3 and 4.
+/// Starts two clusters, one with nodes 0 to 2 and the other with nodes 3 and 4.
 fn two_clusters() -> (Network, [NodeId; 5]) {
     let mut network = Network::new(NetworkOptions::default(), 5);
     let contacts = [0, 0, 0, 3, 3];
@@ -30,7 +30,7 @@ fn two_clusters() -> (Network, [NodeId; 5]) {
     (network, nodes)
 }
 
-/// Checks the number of live members in each node's view, itself included.
+/// Asserts how many live members each node sees, counting itself.
 fn assert_live(network: &Network, nodes: &[NodeId], expected: &[usize]) {
     let live: Vec<_> = nodes
         .iter()
@@ -39,7 +39,7 @@ fn assert_live(network: &Network, nodes: &[NodeId], expected: &[usize]) {
     assert_eq!(live, expected, "{}", network.transcript());
 }
 
-/// Returns how many events with this name each node has reported since the clusters formed.
+/// Counts the events called `name` that each node has reported since the clusters formed.
 fn count_events(network: &mut Network, nodes: &[NodeId], name: &str) -> Vec<usize> {
     let count = |node: &NodeId| {
         network
@@ -53,7 +53,7 @@ fn count_events(network: &mut Network, nodes: &[NodeId], name: &str) -> Vec<usiz
 
 #[test]
 fn address_reuse_does_not_merge_clusters() {
-    // The address changes hands before the others notice the death, or after.
+    // Reuse the address both before and after the cluster notices the death.
     for pause in [Duration::ZERO, secs(30)] {
         let (mut network, nodes) = two_clusters();
         network.vanish(nodes[2]);
@@ -81,7 +81,7 @@ fn lone_node_at_reused_address_stays_separate() {
     network.vanish(nodes[2]);
     let alone = add(&mut network, 5, &[]);
     network.restart_at(alone, addr(2));
-    // The others dial it every few seconds, because it could be the member.
+    // The cluster dials this address every few seconds in case the dead member has returned.
     network.run_for(secs(60)).unwrap();
     assert_live(&network, &nodes[..2], &[2, 2]);
     assert_live(&network, &[alone], &[1]);
@@ -96,7 +96,7 @@ fn contact_points_in_both_clusters_merge_them() {
     network.start(bridge);
     network.run_for(secs(60)).unwrap();
     assert_live(&network, &nodes, &[6; 5]);
-    // Both ends of the connection report that.
+    // Both ends of the connection report the merge.
     let nodes = network.nodes();
     let counts = count_events(&mut network, &nodes, "ClustersMerged");
     assert!(counts.iter().sum::<usize>() >= 2, "{counts:?}");

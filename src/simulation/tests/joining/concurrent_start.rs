@@ -1,4 +1,5 @@
-//! Nodes that start together on one host, each with all of them as contact points.
+//! Tests how clusters form when many nodes start together, and how they re-form during a rolling
+//! update.
 
 use std::net::SocketAddr;
 
@@ -7,7 +8,7 @@ use crate::tests::*;
 
 const NODES: u16 = 20;
 
-/// Each node starts as a cluster of its own, so all of them have to merge.
+/// Every node starts out as its own cluster, so they all have to merge.
 #[test]
 fn concurrent_start_has_bounded_traffic_without_refusals() {
     let mut network = Network::new(options(LinkConfig::LAN), 1);
@@ -39,7 +40,7 @@ fn concurrent_start_has_bounded_traffic_without_refusals() {
         }
     }
     let each = |count| count / u32::from(NODES);
-    // A contact point is dialed unless this node already knows the member at that address.
+    // A node skips a contact point if it already knows the member at that address.
     assert!(each(handshakes) <= 32, "{handshakes} handshakes");
 }
 
@@ -73,9 +74,11 @@ fn node_stays_ready_once_minimum_member_count_was_reached() {
     assert_eq!(ready(&network), [true; 2]);
 }
 
-/// Each node is restarted with TLS, or without it, as soon as the one before is ready, like
-/// orchestrators do. No node accepts both. If contact points tell a node about the others, it must
-/// know all of them before it is ready.
+/// Switches TLS on and then off again the way an orchestrator would, restarting each node as soon
+/// as the previous one is ready.
+///
+/// No node ever accepts both modes. If a node's contact points can tell it about the other members,
+/// it must know them all before reporting ready.
 #[test]
 fn rolling_update_enables_and_disables_tls() {
     let all = |_: u32, count: u32| (0..count).collect();
@@ -115,7 +118,7 @@ fn rolling_update_enables_and_disables_tls() {
         assert!(formed.unwrap().is_some(), "{case}");
 
         for has_tls in [true, false] {
-            // A StatefulSet also begins with the last pod.
+            // Go in reverse order, like a StatefulSet.
             for (node, number) in nodes.iter().zip(0..count).rev() {
                 let trust = authority
                     .issue("node", validity, &[])
@@ -135,7 +138,7 @@ fn rolling_update_enables_and_disables_tls() {
                 });
                 assert!(ready.unwrap().is_some(), "{case}, TLS {has_tls}, {number}");
                 if number > 0 {
-                    // The start of a pod takes time.
+                    // Pods take a while to start.
                     network.run_for(secs(40)).unwrap();
                 }
             }
@@ -145,7 +148,8 @@ fn rolling_update_enables_and_disables_tls() {
     }
 }
 
-/// Members drop datagrams from nodes they haven't heard of yet, which must not look like a firewall.
+/// Members drop datagrams from nodes they haven't heard of yet, which must not be mistaken for a
+/// firewall.
 #[test]
 fn forming_cluster_keeps_using_udp() {
     for seed in 1..=5 {

@@ -1,4 +1,4 @@
-//! Contact points that change, refuse a node, or are silent.
+//! Tests joining through contact points that change at runtime, refuse the node or never answer.
 
 use crate::FaultRule;
 use crate::tests::*;
@@ -11,7 +11,8 @@ fn set_contact_points(network: &mut Network, node: NodeId, numbers: &[u32]) {
     network.run_for(secs(20)).unwrap();
 }
 
-/// Starts nodes without contact points. The last one has this cluster name.
+/// Starts three nodes without contact points. `last_cluster` overrides the third node's cluster
+/// name.
 fn unjoined(last_cluster: Option<&str>) -> (Network, [NodeId; 3]) {
     let mut network = Network::new(NetworkOptions::default(), 1);
     let nodes = [0, 1, 2].map(|number| {
@@ -111,7 +112,8 @@ fn refused_node_is_not_ready() {
     assert!(!events.is_empty() && !is_reported_again, "{events:?}");
 }
 
-/// An orchestrator may replace a node only while all nodes are ready.
+/// Orchestrators only replace a node while all nodes are ready, so losing readiness here would
+/// stall the rollout.
 #[test]
 fn last_plaintext_member_stays_ready() {
     let (mut network, nodes) = unjoined(None);
@@ -127,8 +129,9 @@ fn last_plaintext_member_stays_ready() {
     assert!(is_ready(&network, nodes[0]));
 }
 
-/// Returns a network in which the hosts 0 to 26 are gone, and the hosts 27 to 29 have no process.
-/// The last three nodes, and node 30, have all of these as contact points.
+/// Returns a network and nodes 27 to 30, which haven't been started yet.
+///
+/// Each lists hosts 0 to 29 as contact points, but hosts 0 to 26 no longer exist.
 fn with_stale_contact_points(seed: u64) -> (Network, Vec<NodeId>) {
     let mut network = Network::new(NetworkOptions::default(), seed);
     let point = |number| plain_options(number).local.advertised.into();
@@ -171,7 +174,8 @@ fn silent_contact_points_delay_no_retry() {
         let (mut network, nodes) = with_stale_contact_points(seed);
         network.start(nodes[3]);
         network.run_for(secs(5)).unwrap();
-        // It does not know the node that has started early.
+        // The early node isn't one of this node's contact points, so only its own retry can connect
+        // them.
         start_and_wait(&mut network, &nodes[..1], 2, secs(2));
     }
 }
@@ -182,12 +186,12 @@ fn node_with_silent_contact_points_becomes_ready_alone() {
     start_and_wait(&mut network, &nodes[..1], 1, secs(20));
 }
 
-/// No member knows the node, so only its own dials can connect it, and they have backed off.
+/// No member knows about the node, so it has to dial in, and by now its retries have backed off.
 #[test]
 fn lone_node_joins_after_long_cut() {
     for seed in seeds(1..=100) {
         let options = NetworkOptions {
-            // The default of a real node.
+            // Match a real node's default.
             connect_timeout: secs(15),
             ..NetworkOptions::default()
         };
@@ -197,7 +201,8 @@ fn lone_node_joins_after_long_cut() {
         let node = network.add_node(plain_options(1), None, vec![contact]);
         let cut = network.add_rule(FaultRule::partition(&[&[member], &[node]]));
         network.start_all();
-        // The cut ends at any point of a dial, or of the pause between two dials.
+        // Vary the duration so that the partition heals at any point during a dial or the backoff
+        // after it.
         network.run_for(secs(200 + seed % 30)).unwrap();
         assert_eq!(network.live_members_seen_by(node), 1, "seed {seed}");
         network.remove_rule(cut);

@@ -1,4 +1,4 @@
-//! A member restarts with a new key, and no identity rule ties that key to its id.
+//! Tests restarting a member with a new key when no identity rule ties the key to its id.
 
 use std::time::Duration;
 

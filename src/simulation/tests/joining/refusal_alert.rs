@@ -1,4 +1,5 @@
-//! Routine operations must not cause refusals that fire the `PhalanxRefusals` alert.
+//! Tests that routine operations, such as health checks and rolling restarts, don't trigger the
+//! `PhalanxRefusals` alert.
 
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;

@@ -1,4 +1,4 @@
-//! Certificates that expire while the cluster runs.
+//! Tests what happens to a member whose certificate expires while the cluster is running.
 
 use std::time::Duration;
 
@@ -8,11 +8,10 @@ use phalanx_gossip::member::MemberState;
 use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_protocol::membership::*;
 
-/// The time for which the certificate of the last node is valid.
+/// How long the last node's certificate is valid.
 const CERT_LIFETIME: Duration = Duration::from_secs(60);
 
-/// Returns three nodes that know each other. The certificate of the last one expires after
-/// [`CERT_LIFETIME`].
+/// Forms a three-node cluster in which the last node's certificate expires after [`CERT_LIFETIME`].
 fn formed(policy: CertExpiryPolicy, age: Option<Duration>) -> (Network, Vec<NodeId>) {
     let authority = TestCa::new(1);
     let end = NetworkOptions::default().start + CERT_LIFETIME;

@@ -1,4 +1,5 @@
-//! Certificates are renewed and trust changes while the cluster runs.
+//! Tests certificate renewal and CA rotation in a running cluster, including rotations that go
+//! wrong.
 
 use std::time::Duration;
 
@@ -20,7 +21,7 @@ fn membership_of(network: &Network, node: NodeId) -> &Membership {
     network.membership(node).unwrap()
 }
 
-/// Returns the numbers of failed probes and failed syncs at all nodes.
+/// Returns the cluster-wide totals of failed probes and failed syncs.
 fn failure_counts(network: &Network, nodes: &[NodeId]) -> (u64, u64) {
     let stats = nodes
         .iter()
@@ -33,7 +34,7 @@ fn failure_counts(network: &Network, nodes: &[NodeId]) -> (u64, u64) {
     })
 }
 
-/// Returns five nodes of `authority` that know each other, with one sync per second.
+/// Forms a five-node cluster under `authority` that syncs once a second.
 fn fast_sync_cluster(authority: &TestCa, seed: u64) -> (Network, Vec<NodeId>) {
     let trust = |number| authority.trust(number, 0);
     cluster(5, seed, trust, |options| {
@@ -41,7 +42,7 @@ fn fast_sync_cluster(authority: &TestCa, seed: u64) -> (Network, Vec<NodeId>) {
     })
 }
 
-/// First all certificates are replaced, then the CA.
+/// Replaces every node's certificate, and then the CA.
 #[test]
 fn full_credential_rotation_causes_no_failures() {
     let authorities = [TestCa::new(1), TestCa::new(2)];
@@ -118,7 +119,7 @@ fn untrusted_member_is_dropped_until_trusted_again() {
     );
     assert_eq!(network.state_seen_by(nodes[1], nodes[0]), own);
 
-    // Neither a new record of that member nor a new check of the files changes the decision.
+    // The member stays rejected even if it publishes a new record or the files are checked again.
     let set = |core: &mut Membership, now| core.set_metadata(now, "key", Some(vec![1]));
     for _ in 0..2 {
         network.command(nodes[2], set).unwrap().unwrap();
@@ -181,7 +182,7 @@ fn joiner_lists_members_with_unknown_ca_as_untrusted() {
         before,
         "it is asked for once"
     );
-    // The joiner sees the member die like the others do.
+    // The joiner sees the member die, just like everyone else.
     network.crash(nodes[2]);
     network.run_for(secs(40)).unwrap();
     assert!(
@@ -208,8 +209,8 @@ fn lone_node_renews_signed_identity() {
     assert!(signed_identity_of(membership_of(&network, alone[0])).is_some());
 }
 
-/// The files change again before the last change is complete. At the end, they are the same as at
-/// the beginning.
+/// The files keep changing before the previous reload has taken effect, and only the final version
+/// should count.
 #[test]
 fn last_of_rapid_certificate_reloads_wins() {
     let authorities = [TestCa::new(1), TestCa::new(2)];
@@ -239,7 +240,7 @@ fn last_of_rapid_certificate_reloads_wins() {
     }
 }
 
-/// The files list another CA than the one that has signed the certificates, or none.
+/// The new files either list the wrong CA for the certificates in use or list no CA at all.
 #[test]
 fn old_ca_stays_trusted_while_members_still_use_it() {
     let [old, new] = [TestCa::new(1), TestCa::new(2)];
@@ -262,7 +263,7 @@ fn old_ca_stays_trusted_while_members_still_use_it() {
             |network: &Network| network.views_are_complete() && had_no_suspicions(network, before);
         assert!(is_healthy(&network), "{seed}: {}", network.transcript());
 
-        // The operator corrects the files, one node after the other.
+        // The operator fixes the files one node at a time.
         for (number, node) in (0..).zip(&nodes) {
             network.renew_certificate(*node, new.trust(number, 2), secs(60));
             network.run_for(secs(5)).unwrap();
@@ -281,7 +282,7 @@ fn old_ca_stays_trusted_while_members_still_use_it() {
     }
 }
 
-/// The owner of a leaked CA is a member, and reports every new certificate as untrusted.
+/// Whoever stole the CA is a member, and reports every new certificate as untrusted.
 #[test]
 fn dropping_leaked_ca_keeps_healthy_nodes_connected() {
     let [old, new] = [TestCa::new(1), TestCa::new(2)];
@@ -322,7 +323,7 @@ fn postponed_certificate_switch_completes_once_peers_renew() {
     }
 }
 
-/// The pause lets the deadline of the poll pass before the leave ends.
+/// Pausing the node makes the poll's deadline expire while it is still leaving.
 #[test]
 fn leave_during_certificate_poll_does_not_spin() {
     let authority = TestCa::new(1);
@@ -338,7 +339,7 @@ fn leave_during_certificate_poll_does_not_spin() {
     network.pause(leaver);
     network.run_for(secs(15)).unwrap();
     network.resume(leaver);
-    // An invariant forbids wakeups in a loop.
+    // A busy loop here would trip an invariant.
     network.run_for(secs(1)).unwrap();
 }
 
@@ -361,7 +362,7 @@ fn distrust_all_chains(_: &mut SimWorld, node: NodeId, input: NodeInput) -> Opti
 #[test]
 fn only_objecting_majority_delays_certificate_switch_beyond_ten_minutes() {
     let authority = TestCa::new(1);
-    // Each objecting member counts, even though they share a certificate.
+    // Each objecting member counts separately, even though they share a certificate.
     for (count, is_majority) in [(4, false), (9, true)] {
         let trust = |number: u32| authority.trust(number.min(3), 0);
         let (mut network, nodes) = cluster(count, 37, trust, |_| {});

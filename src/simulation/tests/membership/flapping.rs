@@ -1,4 +1,4 @@
-//! A member keeps dying and returning. Applications must receive an event every time.
+//! Tests that applications get an event every time a flapping member dies or returns.
 
 use crate::tests::{formed, secs};
 use crate::{FaultRule, Network, NetworkOptions, NodeId};
@@ -7,7 +7,7 @@ use phalanx_test_support::seeds;
 
 const ROUNDS: usize = 5;
 
-/// Takes the deaths and returns of `subject` that an application has received since the last call.
+/// Returns the death and join events for `subject` that `node` has reported since the last call.
 fn take_events_about(network: &mut Network, node: NodeId, subject: NodeId) -> Vec<&'static str> {
     let id = network.world.hosts[subject].options().local.id.clone();
     let is_relevant = |event: &Event| match event {
@@ -40,7 +40,7 @@ fn assert_every_change_is_reported<T>(
             }
         };
         for node in others {
-            // The first call starts the recording.
+            // The first call starts recording events.
             network.take_events(*node);
         }
         for round in 1..=ROUNDS {

@@ -1,4 +1,4 @@
-//! The connections and syncs of a cluster at rest.
+//! Tests that an idle cluster keeps a bounded, stable set of connections and still syncs over them.
 
 use std::time::Duration;
 
@@ -10,29 +10,30 @@ use crate::{
 };
 use phalanx_protocol::membership::{ByzantineNode, Membership, SwimConfig};
 
-/// The size of a large cluster.
+/// The cluster size for the large tests.
 const MEMBERS: u32 = 150;
-/// The size of a cluster in which a node no longer keeps a connection with each member.
+/// A cluster just too large for every node to stay connected to every member.
 const ABOVE_MONITORED: u32 = MONITORED as u32 + 6;
-/// The number of connections that a node keeps to detect crashes.
+/// How many connections a node keeps open to detect crashes.
 const MONITORED: usize = 64;
-/// The most connections that a node keeps at rest.
+/// The maximum number of connections on an idle node.
 const IDLE_MAX: usize = 70;
-/// The time in which all nodes open these connections, and a contact point closes its surplus.
+/// How long it takes nodes to open their idle connections, and a contact point to close its
+/// surplus.
 const SETTLE_TIME: Duration = secs(60);
 
 fn membership(network: &Network, node: NodeId) -> &Membership {
     network.membership(node).unwrap()
 }
 
-/// Counts the open connections that a node has dialed.
+/// Counts the open connections that `node` initiated.
 fn dialed(network: &Network, node: NodeId) -> usize {
     let links = membership(network, node).connections().members();
     links.filter(|(link, _)| link.is_dialed()).count()
 }
 
-/// Lets a cluster rest for two minutes. It must go on with its syncs, and neither open nor close
-/// a connection.
+/// Leaves the cluster idle for two minutes, and asserts that it keeps syncing without opening or
+/// closing any connections.
 fn assert_keeps_connections(network: &mut Network, nodes: &[NodeId]) {
     const SYNCS: u32 = 12;
     let counters = |network: &Network, node: NodeId| {
@@ -63,7 +64,7 @@ fn settled(count: u32) -> (Network, Vec<NodeId>) {
     (network, nodes)
 }
 
-/// Checks a cluster with TLS in which the members share this number of certificates.
+/// Runs the same check with TLS, sharing `certificates` certificates among `count` members.
 fn assert_tls_keeps_connections(count: u32, certificates: u32) {
     let authority = TestCa::new(1);
     let trust = |number| authority.trust(number % certificates, 0);
@@ -72,7 +73,7 @@ fn assert_tls_keeps_connections(count: u32, certificates: u32) {
     assert_keeps_connections(&mut network, &nodes);
 }
 
-/// Returns the number of connections for frames that each node has.
+/// Returns each node's number of membership connections.
 fn link_counts(network: &Network, nodes: &[NodeId]) -> Vec<usize> {
     let links = |node: &NodeId| membership(network, *node).connections().members().count();
     nodes.iter().map(links).collect()
@@ -95,8 +96,8 @@ fn eighth_member_ends_spare_connections() {
     assert_keeps_connections(&mut network, &nodes);
 }
 
-/// Starts nodes that all have each other as contact points, so that many dial each other at once.
-/// Returns the number of connections that each has at rest.
+/// Starts nodes that all list each other as contact points, so that many dials cross. Returns each
+/// node's connection count once the cluster has settled.
 fn link_counts_after_concurrent_start(count: u32, udp: bool) -> Vec<usize> {
     let mut network = Network::new(NetworkOptions::default(), 1);
     let addr = |number| plain_options(number).local.advertised.into();
@@ -175,12 +176,13 @@ fn surplus_connections_close_when_idle() {
     }
     network.run_for(secs(1)).unwrap();
     assert!(dialed(&network, busy) > IDLE_MAX);
-    // A node closes at most two connections with each probe.
+    // A node closes at most two connections per probe.
     network.run_for(secs(60)).unwrap();
     assert_keeps_connections(&mut network, &nodes);
 }
 
-/// One node at a time gets pings and acks, but no datagram that is long enough for an update.
+/// Each node in turn receives pings and acks, but loses any datagram large enough to carry an
+/// update.
 #[test]
 fn missed_update_arrives_with_next_probe() {
     assert_missed_update_arrives(12);

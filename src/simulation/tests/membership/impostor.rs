@@ -1,6 +1,8 @@
-//! A process has the id of a member, but another key. The cluster's CA has signed its certificate,
-//! but the id belongs to the member's key. Members dial the process, because it has the member's
-//! address or the address of a contact point. It must learn nothing from them.
+//! Tests that a process can't take over a member's id with a different key.
+//!
+//! The impostor's certificate was issued by the cluster's CA, but the id is tied to the real
+//! member's key. Members dial the impostor because it listens at the member's address or at a
+//! contact point, and it must learn nothing from them.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -17,10 +19,10 @@ use phalanx_trust::TlsContext;
 
 const SEED: u64 = 12;
 
-/// An action of a member. It receives the impostor's address.
+/// Something a member does, given the impostor's address.
 type MemberActionFn = fn(ByzantineNode<'_>, SocketAddr);
 
-/// Three members know a fourth one. An impostor has just started in its place.
+/// A four-member cluster in which the fourth member has just been replaced by an impostor.
 struct ImpostorFixture {
     network: Network,
     impostor: NodeId,
@@ -45,7 +47,7 @@ impl ImpostorFixture {
         self.network.membership(node).unwrap()
     }
 
-    /// Gives a member the impostor's identity, as if the member had met the impostor.
+    /// Hands the impostor's identity to `member`, as if the two had met.
     fn verify_impostor_identity(&mut self, member: NodeId) -> SignedIdentity {
         self.network.run_for(Duration::from_millis(100)).unwrap();
         let identity = signed_identity_of(self.membership(self.impostor))
@@ -55,7 +57,7 @@ impl ImpostorFixture {
         identity
     }
 
-    /// Makes the impostor know the first member, as if the impostor had once been a member itself.
+    /// Gives the impostor the first member's record, as if it had once been in the cluster.
     fn give_impostor_member_record(&mut self) {
         let member = self.membership(self.members[0]);
         let identity = signed_identity_of(member).unwrap().clone();
@@ -73,7 +75,8 @@ impl ImpostorFixture {
         assert_eq!(taken, Some(None));
     }
 
-    /// A member repeats an action while the id still belongs to its owner. Nothing may change.
+    /// Has a member repeat `action` while the id still belongs to its owner, and asserts that the
+    /// impostor is refused and learns nothing.
     fn assert_action_leaks_nothing(mut self, what: &str, action: MemberActionFn) {
         let addr = self.membership(self.impostor).local().record().addr;
         let known = self.membership(self.impostor).members().count();
@@ -112,7 +115,7 @@ fn member_refuses_to_join_through_impostor() {
     }
 }
 
-/// The impostor says that it knows the member, so neither needs to join first.
+/// The impostor claims to know the member already, so neither side has to join first.
 #[test]
 fn member_shares_no_state_with_impostor() {
     let jobs: [(&str, MemberActionFn); 3] = [
@@ -131,8 +134,8 @@ fn member_shares_no_state_with_impostor() {
     }
 }
 
-/// The joiner was admitted while its id was free. Before its join was complete, another node has
-/// proven that the id belongs to it.
+/// The joiner is admitted while its id is free, but another node proves that it owns the id before
+/// the join completes.
 #[test]
 fn join_fails_if_id_is_taken_before_completion() {
     let mut fixture = ImpostorFixture::new(member_addr());
@@ -157,8 +160,9 @@ fn join_fails_if_id_is_taken_before_completion() {
     assert_eq!(member.member(&peer.id).unwrap().record(), before.record());
 }
 
-/// The impostor may be the same host, restored without its key. Although it answers at the member's
-/// address, it does not keep the earlier generation alive, and is admitted once that is dead.
+/// The impostor could be the same host, restored without its key. Answering at the member's address
+/// must not keep the old generation alive, and once that generation is dead the impostor is
+/// admitted.
 #[test]
 fn impostor_is_admitted_once_member_is_dead() {
     let ImpostorFixture {
@@ -181,7 +185,7 @@ fn impostor_is_admitted_once_member_is_dead() {
     assert!(admitted.unwrap().is_some(), "{}", network.transcript());
 }
 
-/// Starts a node with this certificate. Returns whether a member admits it within this time.
+/// Restarts `node` with the given certificate and returns whether it's admitted in time.
 fn is_admitted(
     network: &mut Network,
     node: NodeId,
@@ -196,7 +200,7 @@ fn is_admitted(
     admitted.unwrap().is_some()
 }
 
-/// The member has a new certificate at each start.
+/// The member gets a new certificate every time it starts.
 #[test]
 fn identity_rule_lets_only_id_owner_rejoin_with_new_key() {
     let authority = TestCa::new(1);

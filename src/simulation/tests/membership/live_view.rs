@@ -1,4 +1,4 @@
-//! The live views of all members agree soon after any event.
+//! Tests that all members' live views converge quickly after joins and partitions.
 
 use crate::FaultRule;
 use crate::tests::*;
@@ -16,7 +16,7 @@ fn ids(network: &Network, node: NodeId) -> Vec<String> {
     view.iter().map(|member| member.id().to_string()).collect()
 }
 
-/// Returns whether each view has all nodes.
+/// Returns `true` if every live view contains every node.
 fn are_views_complete(network: &Network) -> bool {
     let nodes = network.nodes();
     nodes
@@ -25,7 +25,8 @@ fn are_views_complete(network: &Network) -> bool {
         .all(|len| len == nodes.len())
 }
 
-/// The joiner's contact point tells the others about it. Only the joiner has its metadata.
+/// The other members hear about the joiner from its contact point, but only the joiner itself has
+/// the metadata.
 #[test]
 fn joiner_with_metadata_becomes_live_within_second() {
     for (seed, has_tls) in seeds(1..=SEEDS).flat_map(|seed| [(seed, false), (seed, true)]) {

@@ -1,5 +1,4 @@
-//! Connections for messages. The tests check with which members they are made, and when the state
-//! machine ends them.
+//! Tests which peers the state machine opens messaging connections to, and when it closes them.
 
 use std::time::Duration;
 
@@ -14,7 +13,7 @@ fn id(number: u32) -> MemberId {
     plain_options(number).local.id
 }
 
-/// Returns the number of a node's connections for messages with another node.
+/// Counts the messaging connections between `node` and member `number`.
 fn links_to(network: &Network, node: NodeId, number: u32) -> usize {
     let links = network.membership(node).unwrap().connections().messages();
     links.filter(|(_, member)| **member == id(number)).count()
@@ -26,11 +25,12 @@ fn connect(network: &mut Network, node: NodeId, number: u32) -> LinkId {
     link.unwrap().unwrap()
 }
 
-/// These connections exist only between members, and do not belong to the pool that gossip uses.
+/// Messaging connections only exist between members, and are separate from the pool used for
+/// gossip.
 #[test]
 fn both_peers_list_messaging_connection_until_it_closes() {
     let (mut network, nodes) = formed(3, 41);
-    // Before that, all members have other connections with each other.
+    // Let the members open their other connections first.
     network.run_for(secs(5)).unwrap();
     let pooled = |network: &Network, node| network.membership(node).unwrap().stats().links;
     let before = [0, 1].map(|node| pooled(&network, nodes[node]));
@@ -72,7 +72,7 @@ fn messaging_connect_rejects_non_members_and_excess_connections() {
 
 type RemoveMemberFn = fn(&mut Network, NodeId);
 
-/// Returns why there are no connections with a member. Pending requests fail with this code.
+/// Returns the code that pending requests to a disconnected member fail with.
 fn disconnect_reason(network: &Network, node: NodeId, number: u32) -> RefusalCode {
     network
         .membership(node)
@@ -90,7 +90,7 @@ fn messaging_connection_closes_when_peer_leaves_or_dies() {
             |network, node| {
                 let others: Vec<_> = network.nodes().into_iter().filter(|n| *n != node).collect();
                 network.add_rule(FaultRule::partition(&[&others, &[node]]));
-                // This is less than the time after which TCP gives up.
+                // The member must be declared dead before TCP would time out.
                 let id = id(2);
                 let dead = |network: &Network| {
                     let core = network.membership(network.nodes()[0]).unwrap();

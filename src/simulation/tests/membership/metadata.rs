@@ -1,5 +1,6 @@
-//! The metadata that applications set reach all members over connections, from any member that has
-//! them.
+//! Tests that application metadata reaches every member, and measures how quickly and at what cost.
+//!
+//! Metadata travels over connections and can be fetched from any member that has a copy.
 
 use crate::tests::*;
 use crate::{FaultRule, NodeTraffic, PacketKind};
@@ -69,7 +70,7 @@ fn metadata_changes_are_reported_with_versions() {
             set_metadata(&mut network, subject, "state", value_now),
             version
         );
-        // To set the same value again is not a change.
+        // Setting the same value again doesn't count as a change.
         assert_eq!(
             set_metadata(&mut network, subject, "state", value_now),
             version
@@ -100,8 +101,7 @@ fn metadata_changes_are_reported_with_versions() {
     }
 }
 
-/// If the owner broadcasts the change, all members learn of it at the same time from the owner
-/// itself.
+/// With broadcasts enabled, every member hears about the change from its owner at the same moment.
 #[test]
 fn metadata_is_mostly_fetched_from_non_owners() {
     assert_owner_rarely_responds(30, Spread::Gossip, 15);
@@ -169,7 +169,7 @@ fn set_metadata_fails_after_leave() {
     assert_eq!(result, Some(Err(MetadataError::NotRunning)));
 }
 
-/// If the new process no longer has a role, the old role would mislead other members.
+/// If the new process has dropped a role, showing the old value would mislead other members.
 #[test]
 fn new_generation_never_shows_stale_metadata() {
     let (mut network, nodes) = cluster(4);
@@ -221,7 +221,7 @@ fn refutation_preserves_draining_state() {
     }
 }
 
-/// Returns a cluster in which each member has 200 keys with 20 kB in total.
+/// Forms a cluster in which every member has 200 keys totalling 20 kB.
 fn cluster_with_200_keys(count: u32) -> (Network, Vec<NodeId>) {
     cluster_with(count, |options| {
         for key in 0..200 {
@@ -245,8 +245,8 @@ fn set_round_trip(network: &mut Network, round_trip: Duration) {
     }
 }
 
-/// Lets the owners publish the time after each `step`, for `duration`. Returns the age of the
-/// oldest copy that an observer had.
+/// Has `owners` publish the current time every `step` for `duration`, and returns the age of the
+/// stalest copy seen by any observer.
 fn oldest_copy(
     network: &mut Network,
     owners: &[NodeId],
@@ -282,7 +282,7 @@ fn total(network: &Network, count: impl Fn(&NodeTraffic) -> u64) -> u64 {
     nodes.map(|node| count(network.traffic(node))).sum()
 }
 
-/// Changes a value. Returns the time until all members have it.
+/// Changes a value and returns how long it takes to reach every member.
 fn time_to_spread(network: &mut Network, owner: NodeId, text: &str) -> Duration {
     let start = network.now();
     set_metadata(network, owner, "single", Some(text));
@@ -326,7 +326,7 @@ fn assert_metadata_stays_fresh(count: u32) {
 #[test]
 fn joiner_gets_rapidly_changing_metadata() {
     let (mut network, nodes) = cluster(5);
-    // Each version is outdated before a request for it arrives.
+    // With this much latency, every version is outdated by the time a request for it arrives.
     set_round_trip(&mut network, Duration::from_millis(600));
     network.restart(nodes[4]);
     oldest_copy(&mut network, &nodes[1..2], &nodes, TEN_MS, secs(15));
@@ -337,7 +337,7 @@ fn joiner_gets_rapidly_changing_metadata() {
 #[test]
 fn silent_peer_does_not_stall_metadata() {
     let (mut network, nodes) = cluster(8);
-    // These members still gossip, but their connections deliver nothing.
+    // These members can still gossip, but nothing gets through on their connections.
     for peer in &nodes[6..] {
         let rule = FaultRule::partition(&[&[*peer], &nodes[..6]]);
         let protocol = Some(crate::IpProtocol::Tcp);
@@ -358,7 +358,7 @@ fn single_change_spreads_without_delay() {
     }
 }
 
-/// With 22 members, the tree along which they fetch has as many levels as with 64.
+/// The fetch tree is as deep with 22 members as it is with 64.
 #[test]
 fn broadcast_change_spreads_within_300_ms() {
     let (mut network, nodes) = cluster_with(22, |options| options.params.broadcast_updates = true);
@@ -366,7 +366,7 @@ fn broadcast_change_spreads_within_300_ms() {
     assert!(elapsed <= Duration::from_millis(300), "{elapsed:?}");
 }
 
-/// Fifty members with TLS each change one key every 5 s. The book has the figures that this prints.
+/// Fifty members with TLS each change one key every 5 s. The book quotes the figures printed here.
 #[test]
 #[ignore = "large cluster"]
 fn metadata_costs_with_and_without_broadcasts() {
@@ -473,13 +473,13 @@ fn assert_fetches_need_few_dials(count: u32) {
     let contact = plain_options(0).local.advertised;
     let add_node = |number| {
         let mut options = plain_options(number);
-        // Periodic syncs dial random members while the view changes.
+        // Disable periodic syncs, which dial random members while the view is changing.
         options.params.sync_interval = secs(1_000_000);
         network.add_node(options, None, vec![contact.into()])
     };
     let nodes: Vec<_> = (0..count).map(add_node).collect();
     network.start_all();
-    // Each member opens its idle connections in this time.
+    // Give the members time to open their idle connections.
     network.run_for(secs(45)).unwrap();
     let dialed = |network: &Network, node: NodeId| {
         let links = network.membership(node).unwrap().connections().members();
@@ -518,7 +518,8 @@ fn atomic_update_is_reported_with_its_keys() {
     assert_eq!(events, [expected]);
 }
 
-/// An application that waits for a key could not read it when the member came back.
+/// The keys can't be read at the moment the member returns, so an application waiting on one needs
+/// this event.
 #[test]
 fn restart_reports_unchanged_keys_too() {
     let (mut network, nodes) = cluster(3);
@@ -537,7 +538,8 @@ fn restart_reports_unchanged_keys_too() {
     assert_eq!(events, [expected]);
 }
 
-/// Deltas often arrive before their records, so the node verifies the signatures in them.
+/// Deltas often arrive ahead of their records, forcing the node to verify the signatures they
+/// carry.
 #[test]
 fn signed_metadata_stays_fresh_at_any_rate() {
     let (mut network, nodes) = with_tls(5, NetworkOptions::default(), 3, valid_for(3_600));

@@ -1,4 +1,5 @@
-//! Tests of clusters with several nodes, some of which are Byzantine.
+//! Tests the membership protocol in multi-node clusters, covering certificates, connections,
+//! partitions and impersonation attempts.
 
 mod byzantine;
 mod cert_expiry;
@@ -17,7 +18,7 @@ mod tls;
 
 use std::time::Duration;
 
-/// Twenty nodes join one after the other. Each node checks every version that it records only once.
+/// As twenty nodes join in turn, each must verify every record version that it adopts at most once.
 #[test]
 fn record_signatures_are_verified_only_once() {
     let (mut network, nodes) = tls::formed(20, 3);

@@ -1,5 +1,5 @@
-//! After a partition, the two sides find each other again within seconds, whichever members died
-//! before it.
+//! Tests that the two sides of a partition reconnect within seconds of it healing, no matter which
+//! members died earlier.
 
 use std::time::Duration;
 
@@ -7,10 +7,9 @@ use crate::tests::{TEN_MS, formed, secs};
 use crate::{FaultRule, Network, NetworkOptions, NodeId};
 use phalanx_test_support::seeds;
 
-/// The number of seeds for each test.
 const SEEDS: u64 = 10;
 
-/// Returns whether these nodes see each other as alive.
+/// Returns `true` if all of `nodes` see each other as alive.
 fn is_converged(network: &Network, nodes: &[NodeId]) -> bool {
     use phalanx_gossip::member::MemberState::Alive;
     nodes.iter().all(|observer| {
@@ -21,7 +20,7 @@ fn is_converged(network: &Network, nodes: &[NodeId]) -> bool {
     })
 }
 
-/// Separates two groups for a minute. Returns the time that they then need to find each other.
+/// Partitions two groups for a minute and returns how long they take to reconnect afterwards.
 fn partition_and_heal(network: &mut Network, groups: [&[NodeId]; 2]) -> Duration {
     let partition = network.add_rule(FaultRule::partition(&groups));
     network.run_for(secs(60)).unwrap();
@@ -41,7 +40,7 @@ fn assert_fast(what: &str, healing_time: impl Fn(u64) -> Duration) {
     assert!(slow <= took.len() / 10, "{what}: {took:?}");
 }
 
-/// The first node is the contact point of all others.
+/// Every node uses the first one as its contact point.
 #[test]
 fn partition_heals_fast_despite_many_dead_members() {
     assert_fast("after a hundred deaths", |seed| {
@@ -55,7 +54,7 @@ fn partition_heals_fast_despite_many_dead_members() {
     });
 }
 
-/// Their only contact point is dead. Therefore each has only the other's last address.
+/// Their only contact point is dead, so each has to rely on the other's last known address.
 #[test]
 fn partition_heals_without_live_contact_point() {
     assert_fast("two members", |seed| {

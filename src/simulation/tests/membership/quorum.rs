@@ -1,4 +1,4 @@
-//! The quorum status of real nodes during restarts, partitions and pauses.
+//! Tests the quorum status that complete nodes report through restarts, partitions and pauses.
 
 use std::error::Error;
 use std::sync::{Arc, Mutex};
@@ -14,9 +14,9 @@ use phalanx_test_support::seeds;
 
 type TestResult<T> = Result<T, Box<dyn Error + Send + Sync>>;
 
-/// The longest time until a node knows that it is cut off, plus one tick of the simulated clock.
+/// How long a node may take to notice that it's isolated, plus one tick of the simulated clock.
 const QUORUM_LOSS_DELAY: Duration = Duration::from_millis(4_510);
-/// The time after which all nodes must reach all voters again.
+/// How long nodes may take to reach all voters again after a fault.
 const RECOVERY_TIMEOUT: Duration = secs(40);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
@@ -37,7 +37,7 @@ impl VoterCluster {
     }
 }
 
-/// Waits until each of these nodes reaches all voters.
+/// Waits until every node in `nodes` can reach all voters.
 async fn wait_for_all_voters(nodes: &[&Node]) -> TestResult<()> {
     let has_all = |node: &&Node| {
         let count = AdminHandle::new(node).quorum_count();
@@ -51,7 +51,7 @@ async fn wait_for_all_voters(nodes: &[&Node]) -> TestResult<()> {
     Ok(timeout(RECOVERY_TIMEOUT, recovered).await?)
 }
 
-/// Asserts that these nodes keep the expected quorum status for this time.
+/// Asserts that every node keeps reporting `expected` for the given duration.
 async fn assert_quorum_stays(nodes: &[&Node], expected: QuorumStatus, lasts: Duration) {
     let began = Instant::now();
     while began.elapsed() < lasts {
@@ -71,7 +71,7 @@ async fn run_quorum_faults(network: Testbed, voters: usize) -> TestResult<()> {
         network: network.clone(),
     };
 
-    // A node starts alone.
+    // Start the first node on its own.
     let first = cluster.start(0).await?;
     assert_quorum_stays(&[&first], Unknown, Duration::from_millis(4_150)).await;
     sleep(Duration::from_millis(110)).await;
@@ -82,7 +82,7 @@ async fn run_quorum_faults(network: Testbed, voters: usize) -> TestResult<()> {
     }
     wait_for_all_voters(&nodes.iter().collect::<Vec<_>>()).await?;
 
-    // A rolling restart changes nothing for the others.
+    // A rolling restart must not affect the other nodes' status.
     for index in 0..voters {
         let others: Vec<_> = nodes
             .iter()
@@ -110,7 +110,7 @@ async fn run_quorum_faults(network: Testbed, voters: usize) -> TestResult<()> {
         wait_for_all_voters(&nodes.iter().collect::<Vec<_>>()).await?;
     }
 
-    // The network splits, and heals.
+    // Partition the network, then heal it.
     let few = 1 + usize::try_from(network.random(voters as u64 / 2))?;
     let ids: Vec<_> = cluster.ids.iter().map(String::as_str).collect();
     let cut = network.partition(&[&ids[..few], &ids[few..]]);
@@ -134,7 +134,7 @@ async fn run_quorum_faults(network: Testbed, voters: usize) -> TestResult<()> {
     network.remove_rule(cut);
     wait_for_all_voters(&all).await?;
 
-    // A process is paused.
+    // Pause one process.
     nodes.pop().expect("there are voters").leave(secs(1)).await;
     let seen = Arc::new(Mutex::new(Vec::new()));
     let last = cluster.ids[voters - 1].clone();

@@ -1,6 +1,7 @@
-//! A node that can reach a majority of the voters never reports `Minority`, and regains the
-//! majority soon after a cut. The seed chooses the size of the cluster, its certificates and
-//! whether it has UDP.
+//! Tests that a node never reports `Minority` while it can reach a majority of voters, and that it
+//! regains quorum soon after a partition.
+//!
+//! The seed determines the cluster's size, its certificates and whether UDP is enabled.
 
 use std::path::Path;
 
@@ -9,8 +10,8 @@ use phalanx_test_support::seeds;
 
 const SIZES: [u32; 4] = [3, 5, 7, 12];
 
-/// Returns a scenario in which connections are forgotten, certificates are renewed and nodes
-/// restart. Then follow a short cut and a long partition.
+/// Builds a scenario that blackholes connections, renews certificates and restarts nodes, followed
+/// by a brief outage and a long partition.
 fn scenario(seed: u64) -> String {
     let size = SIZES[(seed % 4) as usize];
     let (tls, shared) = [(false, false), (true, false), (true, true)][(seed % 3) as usize];
@@ -71,7 +72,7 @@ fn assert_quorum_is_available(seeds: impl Iterator<Item = u64>) {
 
 #[test]
 fn node_reaching_majority_never_reports_minority() {
-    // Seed 5 comes first, because it also renews a shared certificate.
+    // Start with seed 5, which also renews a shared certificate.
     assert_quorum_is_available(seeds((0..6).rev()));
 }
 

@@ -1,4 +1,4 @@
-//! How members share certificates has no effect on failure detection.
+//! Tests that failure detection works the same whether or not members share certificates.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -10,8 +10,8 @@ use phalanx_gossip::member::MemberState;
 
 const RUNS: u64 = 7;
 
-/// Forms a cluster in which node `n` has certificate `certificates[n]`, and silences some nodes.
-/// Returns the median time until all the others have declared them dead.
+/// Forms a cluster in which node `n` uses `certificates[n]`, then silences the nodes in `silent`.
+/// Returns the median time for all survivors to declare them dead.
 fn detection_time(certificates: &[u32], silent: Range<usize>) -> Duration {
     let authority = TestCa::new(1);
     median_time(RUNS, |seed| {
@@ -34,7 +34,8 @@ fn detection_time(certificates: &[u32], silent: Range<usize>) -> Duration {
     })
 }
 
-/// Compares sites that each share a certificate with one certificate for all, and one per member.
+/// Compares detection times with one certificate per site, one per member and one for the whole
+/// cluster.
 fn assert_detection_ignores_sharing(sites: &[usize], silent: Range<usize>) {
     let per_site = (0..).zip(sites).flat_map(|(site, len)| vec![site; *len]);
     let per_site: Vec<u32> = per_site.collect();

@@ -1,4 +1,5 @@
-//! Clusters with TLS on the virtual network. Each node has its own certificate.
+//! Helpers for building TLS clusters on the virtual network, with a separate certificate for each
+//! node.
 
 use std::time::Duration;
 
@@ -11,7 +12,7 @@ use phalanx_protocol::membership::MembershipOptions;
 use phalanx_time::Timestamp;
 use phalanx_trust::{PeerIdentityConfig, TlsContext, TlsPem};
 
-/// Gives numbered nodes their certificates, and decides what they trust.
+/// A CA that issues certificates to numbered nodes and builds their TLS contexts.
 pub(super) struct TestCa(phalanx_test_support::TestCa);
 
 impl TestCa {
@@ -20,13 +21,13 @@ impl TestCa {
         Self(phalanx_test_support::TestCa::with_key(&name, &[number; 32]))
     }
 
-    /// Returns the certificate with this serial number for a node. Each certificate has its own
+    /// Returns a TLS context for node `number`. Each `serial` yields a different certificate and
     /// key.
     pub(super) fn trust(&self, number: u32, serial: u8) -> TlsContext {
         self.trust_with(number, serial, &[])
     }
 
-    /// Like `trust`, but the node has rules that bind certificates to member ids.
+    /// Like `trust`, but adds an identity rule that binds certificates to member ids.
     pub(super) fn bound_trust(&self, number: u32, serial: u8) -> TlsContext {
         let params = CertificateParams::new([format!("node-{number}")]).unwrap();
         let dns = vec!["node-{memberId}".to_owned()];
@@ -37,14 +38,14 @@ impl TestCa {
         self.issue(number, params, serial, &[self], identity)
     }
 
-    /// Returns the first certificate of a node, valid until `end`.
+    /// Like `trust` with serial 0, but the certificate expires at `end`.
     pub(super) fn trust_until(&self, number: u32, end: Timestamp) -> TlsContext {
         let mut params = CertificateParams::new([format!("node-{number}")]).unwrap();
         params.not_after = rcgen::date_time_ymd(1970, 1, 1) + Duration::from_secs(end.as_secs());
         self.issue(number, params, 0, &[self], PeerIdentityConfig::default())
     }
 
-    /// Like `trust`, but the node also trusts these CAs.
+    /// Like `trust`, but the node also trusts the CAs in `others`.
     pub(super) fn trust_with(&self, number: u32, serial: u8, others: &[Self]) -> TlsContext {
         let params = CertificateParams::new([format!("node-{number}")]).unwrap();
         let listed: Vec<_> = std::iter::once(self).chain(others).collect();
@@ -57,7 +58,7 @@ impl TestCa {
         )
     }
 
-    /// Like `trust`, but the node's files do not list this CA. They may list another one.
+    /// Like `trust`, but the node's files omit the issuing CA and list `other` instead, if given.
     pub(super) fn trust_without(
         &self,
         number: u32,
@@ -108,7 +109,7 @@ pub(super) fn options(number: u32, trust: &TlsContext) -> MembershipOptions {
     options
 }
 
-/// Adds nodes with these certificates and options. Node 0 is the contact point of all of them.
+/// Adds nodes that all use node 0 as their contact point.
 pub(super) fn add_nodes(
     network: &mut Network,
     numbers: std::ops::Range<u32>,
@@ -125,7 +126,7 @@ pub(super) fn add_nodes(
     numbers.map(add).collect()
 }
 
-/// Returns a cluster of nodes that know each other.
+/// Starts a cluster and waits for it to form.
 pub(super) fn cluster(
     count: u32,
     seed: u64,
@@ -142,14 +143,14 @@ pub(super) fn cluster(
     (network, nodes)
 }
 
-/// Like `cluster`, but with default options and certificates of one CA.
+/// Like `cluster`, but with default options and a single CA.
 pub(super) fn formed(count: u32, seed: u64) -> (Network, Vec<NodeId>) {
     let authority = TestCa::new(1);
     cluster(count, seed, |number| authority.trust(number, 0), |_| {})
 }
 
-/// Returns nodes 0 and 1 with certificates of one CA, and node 2 with one of another CA. All nodes
-/// trust both CAs.
+/// Forms a cluster in which one CA issued the certificates for nodes 0 and 1, and another for
+/// node 2. Every node trusts both CAs.
 pub(super) fn two_authorities(seed: u64) -> (Network, Vec<NodeId>, [TestCa; 2]) {
     let authorities = [TestCa::new(1), TestCa::new(2)];
     let trust = |number| {
@@ -160,7 +161,7 @@ pub(super) fn two_authorities(seed: u64) -> (Network, Vec<NodeId>, [TestCa; 2]) 
     (network, nodes, authorities)
 }
 
-/// Returns whether no member was suspected or declared dead since `before`.
+/// Returns `true` if no member has been suspected or declared dead since `before`.
 pub(super) fn had_no_suspicions(network: &Network, before: usize) -> bool {
     let mut changes = network.transcript().changes_since(before);
     changes.all(|change| change.to.state == MemberState::Alive)

@@ -1,4 +1,4 @@
-//! Every fault at once. The test checks only that the same seed gives the same run.
+//! Applies every kind of fault at once and checks that runs with the same seed are still identical.
 
 use crate::tests::*;
 use crate::{
@@ -12,7 +12,7 @@ const BURSTS: LossModel = LossModel::Burst {
     loss_when_bad: Probability::percent(80),
 };
 
-/// Returns a link with all effects that a link can have.
+/// Returns a link with every supported impairment turned on.
 fn faulty_link() -> LinkConfig {
     LinkConfig {
         latency: Latency::lognormal(Duration::from_millis(2), Duration::from_millis(40)),

@@ -1,9 +1,9 @@
-//! Nodes whose clocks are wrong.
+//! Tests how a node behaves when its simulated clock is wrong.
 
 use crate::tests::*;
 use crate::{ClockChange, ClockSelection};
 
-/// A node whose clock is frozen acks pings, but starts no probes.
+/// A node with a frozen clock still acks pings, but never starts a probe.
 #[test]
 fn probe_timers_follow_monotonic_clock() {
     let probes = |change| {

@@ -1,10 +1,10 @@
-//! Tests of how connections are opened, and of how that fails.
+//! Tests the timing of simulated TCP and TLS handshakes, both successful and failed.
 
 use crate::tests::*;
 use crate::{FaultEffect, FaultRule, LossModel, SentPacket};
 
-/// Returns the first packets of a run's first connection. Each has the time at which it was sent,
-/// in milliseconds, and the sender.
+/// Returns the send time in milliseconds and the sender for each of the run's first `count`
+/// packets.
 fn first_packets(network: &Network, count: usize) -> Vec<(u64, usize)> {
     let start = network.transcript().start();
     let sent = network
@@ -31,7 +31,7 @@ fn plaintext_handshake_takes_one_round_trip() {
     network.start(listener);
     network.start_all();
     network.run_for(secs(1)).unwrap();
-    // SYN, SYN-ACK, ACK and the hello after it.
+    // SYN, SYN-ACK, then ACK followed by the hello.
     let expected = [(0, 1), (10, 0), (20, 1), (20, 1)];
     assert_eq!(first_packets(&network, 4), expected);
 }
@@ -46,7 +46,7 @@ fn simulated_tls_handshake_has_expected_timing_and_sizes() {
     let (mut network, _) = with_tls(2, constant, 1, valid_for(3_600));
     network.start_all();
     network.run_for(secs(1)).unwrap();
-    // SYN, SYN-ACK, ClientHello, the listener's flight, Finished and the hello after it.
+    // SYN, SYN-ACK, ClientHello, the server's flight, then Finished followed by the hello.
     let expected = [(0, 1), (10, 0), (20, 1), (30, 0), (40, 1), (40, 1)];
     assert_eq!(first_packets(&network, 6), expected);
     let lens: Vec<_> = network
@@ -70,8 +70,8 @@ fn simulated_tls_handshake_has_expected_timing_and_sizes() {
     assert_eq!(lens, expected);
 }
 
-/// Each row has a fault of a node's only contact point, and the time after which the node knows
-/// that it is alone.
+/// Each row breaks the node's only contact point in a different way, and gives the time the node
+/// should take to conclude that it's alone.
 #[test]
 fn node_with_unreachable_contact_reports_alone_on_time() {
     type InjectFault = fn(&mut Network, NodeId);

@@ -1,4 +1,4 @@
-//! Tests of the simulated network itself: packets, connections, clocks and hosts.
+//! Tests for the simulated network itself: packets, connections, clocks and hosts.
 
 mod all_faults;
 mod clocks;

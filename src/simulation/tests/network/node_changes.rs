@@ -1,4 +1,5 @@
-//! Nodes get new addresses, new ids and new certificates.
+//! Tests how a simulated cluster handles nodes that join, are forgotten, have their clocks stepped
+//! or use the wrong cluster name.
 
 use crate::tests::*;
 use crate::{FaultRule, PacketKind};
@@ -36,8 +37,8 @@ fn forgotten_member_is_removed_but_can_rejoin() {
     complete_within(&mut network, secs(30));
 }
 
-/// While the node is cut off, it and the others declare each other dead. After the others have
-/// forgotten it, they no longer dial it, but it dials them.
+/// During the partition, both sides declare each other dead. Once the cluster has forgotten the
+/// node it stops dialing it, so the node has to dial back in.
 #[test]
 fn member_forgotten_during_partition_rejoins() {
     let (mut network, nodes) = cluster(4);
@@ -52,7 +53,7 @@ fn member_forgotten_during_partition_rejoins() {
     complete_within(&mut network, secs(60));
 }
 
-/// The members already know each other.
+/// The members already know each other, so the joiner has nothing to tell them.
 #[test]
 fn joiner_does_not_regossip_existing_members() {
     let (mut network, nodes) = cluster(30);
@@ -70,7 +71,7 @@ fn joiner_does_not_regossip_existing_members() {
     network.start(joiner);
     complete_within(&mut network, secs(5));
     network.run_for(secs(5)).unwrap();
-    // The update about the joiner is sent at most 3 · ⌈ln 32⌉ = 12 times by each node.
+    // Each node sends the joiner's update at most 3 · ⌈ln 32⌉ = 12 times.
     let updates = received(&network) - before;
     assert!(updates <= 12 * 31, "{updates} updates");
     let sent = network.traffic(joiner).sent(PacketKind::Sync);
@@ -81,8 +82,8 @@ mod with_tls {
     use super::*;
     use crate::{ClockChange, ClockSelection, FaultRule, LinkSet, NodeCertificate};
 
-    /// Certificates are often only minutes old. If a clock is set back, they seem not to be valid
-    /// yet. If it is set ahead, they seem to have expired.
+    /// Certificates are often only minutes old, so stepping the clock back makes them look not yet
+    /// valid, and stepping it forward makes them look expired.
     #[test]
     fn wall_clock_step_loses_no_tls_member() {
         let hours = secs(7_200);
@@ -103,9 +104,10 @@ mod with_tls {
         }
     }
 
-    /// Returns the certificates of three nodes, made with openssl as in Zeebe's instructions. They
-    /// have RSA keys, version 1 and one common subject, and are valid from 25 November 2026 for a
-    /// year.
+    /// Returns three node certificates generated with openssl by following Zeebe's instructions.
+    ///
+    /// They are version 1 certificates with RSA keys and identical subjects, valid for a year from
+    /// 25 November 2026.
     fn openssl_certificates() -> [NodeCertificate; 3] {
         let files = [
             (
@@ -127,7 +129,7 @@ mod with_tls {
         })
     }
 
-    /// RSA signatures are random. Nevertheless, the transcripts of two runs must be equal.
+    /// RSA signatures are randomized, but two runs must still produce identical transcripts.
     #[test]
     fn rsa_certificate_cluster_runs_deterministically() {
         let run = || {
@@ -159,8 +161,8 @@ mod with_tls {
     }
 }
 
-/// A member that was cut off has declared others dead, and closes its connections to them. The
-/// others learn that after the cut has ended.
+/// An isolated member closes its connections to the members it has declared dead, but they only see
+/// the close once the partition heals.
 #[test]
 fn graceful_close_is_not_protocol_violation() {
     let (mut network, nodes) = formed(5, options(IDEAL_LINK), 6);
@@ -182,8 +184,8 @@ fn graceful_close_is_not_protocol_violation() {
     assert!(refusals.is_empty(), "{refusals:#?}");
 }
 
-/// Returns a network of nodes that differ only in their cluster names. Each has all nodes as
-/// contact points.
+/// Adds one node per cluster name in `names`. The nodes are otherwise alike, and all list each
+/// other as contact points.
 fn clusters(names: &[&str]) -> (Network, Vec<NodeId>) {
     let mut network = Network::new(options(IDEAL_LINK), 1);
     let numbers = 0..u32::try_from(names.len()).unwrap();
@@ -221,8 +223,8 @@ fn ready_node_survives_joiner_from_other_cluster() {
     );
 }
 
-/// The node that starts first finds no other node, and is ready. If its cluster name differs, it
-/// must end all the same.
+/// The first node to start finds nobody and becomes ready. It must still exit if its cluster name
+/// turns out to be the odd one out.
 #[test]
 fn node_with_minority_cluster_name_stops_at_startup() {
     for (late, is_running) in [(secs(4), false), (secs(40), true)] {

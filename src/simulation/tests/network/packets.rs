@@ -1,4 +1,4 @@
-//! Loss, duplication and delay of datagrams.
+//! Tests that the simulated network drops, duplicates and delays datagrams as configured.
 
 use crate::model::fabric::{Packet, PacketDelivery};
 use crate::tests::*;
@@ -25,7 +25,7 @@ fn outcomes(
         .collect()
 }
 
-/// Returns a link that has this effect by itself, if links can have it.
+/// Returns a link with `effect` built in, or `None` if links don't support it.
 fn link_with(effect: FaultEffect) -> Option<LinkConfig> {
     let plain = IDEAL_LINK;
     Some(match effect {
@@ -45,8 +45,8 @@ fn link_with(effect: FaultEffect) -> Option<LinkConfig> {
     })
 }
 
-/// Each row has an effect, and how many packets of a thousand are lost, doubled and late. A rule
-/// and a link must have the same rates.
+/// Each row lists an effect and how many packets per thousand should be lost, duplicated and late.
+/// The rates must be the same whether it's applied by a rule or by the link.
 #[test]
 fn simulated_packet_faults_occur_at_configured_rates() {
     let quarter = Probability::percent(25);
@@ -109,8 +109,8 @@ fn overlapping_faults_use_first_delay_and_compound_losses() {
     assert!(arrived.iter().all(|arrival| *arrival == at));
 }
 
-/// A fault has its own random generators. Therefore packets that it does not affect have the same
-/// delay as without it.
+/// Each fault has its own random number generators, so adding one doesn't change the latency of
+/// unaffected packets.
 #[test]
 fn loss_does_not_change_other_packet_latencies() {
     let random = LinkConfig {

@@ -1,4 +1,5 @@
-//! How hosts respond to a connection that only tests whether a process listens.
+//! Tests how simulated hosts answer a port check, which connects only to see whether a process is
+//! listening.
 
 use crate::engine::input::{DriverResponse, NodeInput, PortCheckSyn, ScheduledEvent};
 use crate::tests::*;
@@ -7,10 +8,10 @@ use phalanx_gossip::swim::PortState;
 
 const SLOW: Latency = Latency::constant(Duration::from_millis(600));
 
-/// Prepares the network for the check, in which the first node checks the port of the second.
+/// Sets up the network before the first node checks the second node's port.
 type NetworkSetupFn = fn(&mut Network, [NodeId; 2]);
 
-/// Checks the port of `to`. Returns the result, and the time that it took in milliseconds.
+/// Checks the second node's port, returning the result and the elapsed milliseconds.
 fn check(network: &mut Network, nodes: [NodeId; 2]) -> (PortState, u128) {
     check_with_wait(network, nodes, Duration::ZERO)
 }
@@ -41,7 +42,6 @@ fn check_with_wait(
     panic!("every check has a result");
 }
 
-/// Applies this effect to all packets on these paths.
 fn add_rule(network: &mut Network, links: LinkSet, effect: FaultEffect) {
     network.add_rule(FaultRule {
         links,
@@ -101,7 +101,7 @@ fn port_check_reports_open_refused_or_silent() {
         set(&mut network, nodes);
         assert_eq!(check(&mut network, nodes), expected, "{name}");
     }
-    // A lost packet is retransmitted after a second, which is too late.
+    // A lost packet is only retransmitted after a second, which is too late.
     let (mut network, nodes) = unjoined_pair(IDEAL_LINK);
     network.add_rule(FaultRule::everywhere(
         None,

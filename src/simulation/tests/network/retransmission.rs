@@ -1,4 +1,4 @@
-//! TCP after a loss has ended, in scenarios and in chaos tests.
+//! Tests that simulated TCP recovers once packet loss stops, in both scenarios and chaos tests.
 
 use std::path::Path;
 
@@ -9,8 +9,9 @@ use phalanx_node::NodeBuilder;
 
 const LOSS: &str = "[{at: 3s, for: 5s, link: {loss: 90%}}]";
 
-/// Checks that each segment arrives with its first retransmission after [`LOSS`] at the latest.
-/// That follows 6.2 s after the first transmission, or 7 s for a SYN. The next one would take twice
+/// Asserts that every segment arrives no later than its first retransmission after [`LOSS`] ends.
+///
+/// That retransmission comes 6.2 s after the original, or 7 s for a SYN. The next would take twice
 /// as long.
 fn assert_retransmissions_pass(transcript: &Transcript) {
     let delays = transcript.entries().iter().filter_map(|entry| {

@@ -1,4 +1,4 @@
-//! Nodes that are slow, paused or blocked.
+//! Tests how the simulator models slow, paused and stalled nodes.
 
 use std::time::Duration;
 

@@ -1,4 +1,5 @@
-//! The behaviour of connections when they carry bytes, are cut, or end.
+//! Tests simulated TCP connections: ordering, retransmission and bandwidth, and how they react to
+//! partitions and crashes.
 
 use crate::engine::input::{ScheduledEvent, TcpSegment};
 use crate::engine::tcp::table::TcpState;
@@ -9,8 +10,8 @@ use crate::{Bandwidth, FaultEffect, FaultRule, LinkSet, LossModel, Probability};
 use phalanx_gossip::wire::frame::Frame;
 use phalanx_protocol::admission::LinkId;
 
-/// Opens a connection that the state machines do not know, so that they do not close it. Returns
-/// the end of `dialer`.
+/// Opens a connection and returns the dialer's end. The state machines aren't told about it, so
+/// they won't close it.
 fn connect(network: &mut Network, dialer: NodeId, listener: NodeId) -> TcpEndpointId {
     let link = LinkId::dialed(1_000_000);
     let connections = network.world.tcp.connections_mut();
@@ -35,8 +36,8 @@ fn send_segment(network: &mut Network, to: TcpEndpointId, segment: TcpSegment) {
     tcp.send(&mut net, to, segment);
 }
 
-/// Returns whether the dialer's end and the listener's end are open. An ended connection has no
-/// ends any more.
+/// Returns whether the dialer's and the listener's ends are open. Both are `false` once the
+/// connection is gone.
 fn open(network: &mut Network, dialer: TcpEndpointId) -> [bool; 2] {
     let connections = network.world.tcp.connections_mut();
     [dialer, dialer.other()].map(|end| {
@@ -45,8 +46,8 @@ fn open(network: &mut Network, dialer: TcpEndpointId) -> [bool; 2] {
     })
 }
 
-/// Returns when each sent segment arrives, in milliseconds from now. The length identifies the
-/// segment.
+/// Returns each in-flight segment's arrival time, in milliseconds from now, and its length, which
+/// identifies it.
 fn arrivals(network: &mut Network) -> Vec<(u128, usize)> {
     let now = network.now();
     let mut arrivals = Vec::new();
@@ -92,8 +93,8 @@ fn tcp_delivers_in_order_over_faulty_link() {
     assert_eq!(order, (1..=500).collect::<Vec<_>>());
 }
 
-/// A lost segment is late by 200 ms, 600 ms, 1.4 s and so on, because the pause of 200 ms doubles
-/// each time.
+/// The 200 ms retransmission timeout doubles each time, so a lost segment arrives 200 ms, 600 ms or
+/// 1.4 s late, and so on.
 #[test]
 fn tcp_loss_delays_by_retransmit_backoff() {
     let (mut network, [a, b]) = unjoined_pair(LinkConfig {
@@ -106,8 +107,7 @@ fn tcp_loss_delays_by_retransmit_backoff() {
         send_segment(&mut network, end, TcpSegment::Handshake(9, 1));
         seen.extend(arrivals(&mut network).into_iter().map(|(after, _)| after));
     }
-    // A segment that is lost five times would wait longer than the 3 s after which a sender gives
-    // up.
+    // A segment lost five times would exceed the sender's 3 s timeout.
     let expected = [10, 210, 610, 1_410];
     assert!(
         seen.iter()
@@ -130,8 +130,8 @@ fn bandwidth_limit_delays_large_tcp_frame() {
         ..IDEAL_LINK
     });
     let end = connect(&mut network, a, b);
-    // There are 20 full segments of 1,460 bytes with headers of 40 bytes. Each takes 1.5 ms,
-    // although the queue has room for only two.
+    // That's 20 full segments of 1,460 bytes plus 40 bytes of headers. Each takes 1.5 ms, even
+    // though the queue only holds two.
     send_segment(&mut network, end, TcpSegment::Handshake(0, 20 * 1_460));
     assert_eq!(arrivals(&mut network), [(40, 20 * 1_460)]);
 }
@@ -151,8 +151,8 @@ fn tcp_segments_arrive_after_partition_heals() {
         network.run_for(secs(2)).unwrap();
         assert_eq!(open(&mut network, end), [true, true]);
         network.remove_rule(rule);
-        // The segment is late at most by the time that it has waited. It arrives immediately if it
-        // was only held.
+        // A held segment arrives immediately. A dropped one is delayed by at most as long as it has
+        // already waited.
         let arrived = arrivals(&mut network);
         let last = arrived.last().unwrap();
         assert_eq!(last.1, 77, "{effect}");

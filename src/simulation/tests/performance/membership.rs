@@ -1,6 +1,8 @@
-//! The published performance figures, measured in virtual time with the state machine of
-//! production. Each test prints its results
-//! (`cargo test --lib -- --nocapture performance::membership::`), and its seed if it fails.
+//! Measures the published performance figures by running the production state machine in virtual
+//! time.
+//!
+//! To see the results, run `cargo test --lib -- --nocapture performance::membership::`. A failing
+//! test also prints its seed.
 
 use std::fmt::Display;
 use std::thread;
@@ -19,7 +21,7 @@ use phalanx_trust::{TlsContext, TlsPem};
 
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
-/// Returns a network with `count` nodes that know each other.
+/// Starts `count` nodes and waits for the cluster to form.
 fn formed(
     count: u32,
     seed: u64,
@@ -54,8 +56,8 @@ fn median(durations: &mut [Duration]) -> Duration {
     durations[durations.len() / 2]
 }
 
-/// Starts `count` nodes at equal intervals within a second, with one contact point. Returns the
-/// time from the last start until all nodes know each other.
+/// Starts `count` nodes evenly over one second, all with the same contact point. Returns how long
+/// the views take to converge after the last start.
 fn mass_join(count: u32, seed: u64) -> Duration {
     let mut network = Network::new(NetworkOptions::default(), seed);
     let nodes = network.add_plain_nodes(count);
@@ -69,10 +71,11 @@ fn mass_join(count: u32, seed: u64) -> Duration {
     known.expect("the views converge within a minute")
 }
 
-/// A description, and the function that measures the result and checks its limits.
+/// A description paired with a function that takes the measurement and checks it against its
+/// limits.
 type PerformanceCheck = (&'static str, fn() -> String);
 
-/// The first table of `docs/explanation/measured-results.md`.
+/// The rows of the first table in `docs/explanation/measured-results.md`.
 const MEASUREMENTS: [PerformanceCheck; 5] = [
     (
         "100 nodes join through one contact point within 1 s",
@@ -135,8 +138,8 @@ fn measure_mass_join() -> String {
     )
 }
 
-/// Divides 100 nodes into halves for 10 minutes. Returns the time from the end of the partition
-/// until all nodes know each other.
+/// Splits 100 nodes in half for 10 minutes, and returns how long the views take to converge once
+/// the partition heals.
 fn partition_heal_time(seed: u64, options: impl Fn(u32) -> MembershipOptions) -> Duration {
     let (mut network, nodes) = formed(100, seed, options);
     let (left, right) = nodes.split_at(50);
@@ -173,7 +176,7 @@ fn partition_heal_time(seed: u64, options: impl Fn(u32) -> MembershipOptions) ->
     heal_time
 }
 
-/// Returns the longest time up to now for which any node has declared another one dead.
+/// Returns the longest that any node has considered another dead so far.
 pub(super) fn longest_death(network: &Network) -> Duration {
     let mut died = std::collections::BTreeMap::new();
     let mut longest = Duration::ZERO;
@@ -243,7 +246,7 @@ pub(super) fn shared_tls_context(now: Timestamp) -> TlsContext {
     TlsContext::from_pem(&pem, now).unwrap().0
 }
 
-/// Returns the time from the crash of one of three nodes until both others have declared it dead.
+/// Crashes one of three nodes and returns how long the other two take to declare it dead.
 fn detection_time(seed: u64) -> Duration {
     let (mut network, nodes) = formed(3, seed, plain_options);
     network.run_for(secs(5)).unwrap();
@@ -294,8 +297,8 @@ fn restarted_node_rejoins_within_2s() {
     }
 }
 
-/// Pauses one of three nodes for `pause`. Returns the network, and the time from the end of the
-/// pause until all nodes know each other again.
+/// Pauses one of three nodes. Returns the network and how long the views took to converge after the
+/// node resumed.
 fn pause(seed: u64, pause: Duration) -> (Network, Duration) {
     let (mut network, nodes) = formed(3, seed, plain_options);
     network.run_for(secs(5)).unwrap();

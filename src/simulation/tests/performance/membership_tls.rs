@@ -1,4 +1,5 @@
-//! The most expensive figures with TLS. Every node verifies every record and every signed identity.
+//! Repeats the most expensive measurements with TLS enabled, where every node has to verify every
+//! record and signed identity.
 
 use std::time::Duration;
 
@@ -13,7 +14,7 @@ use phalanx_gossip::wire::datagram;
 use phalanx_gossip::wire::update::{SIGNATURE_LEN, encode_record};
 use phalanx_protocol::membership::SwimConfig;
 
-/// Returns `count` nodes with TLS. None of them runs yet.
+/// Adds `count` nodes with TLS enabled, without starting them.
 fn nodes(count: u32, seed: u64) -> (Network, Vec<NodeId>) {
     let mut network = Network::new(NetworkOptions::default(), seed);
     let trust = shared_tls_context(network.now());
@@ -40,8 +41,8 @@ fn formed(count: u32, seed: u64) -> (Network, Vec<NodeId>) {
     (network, nodes)
 }
 
-/// Starts `count` nodes at equal intervals within a second, with one contact point. Returns the
-/// time from the last start until all nodes know each other.
+/// Starts `count` nodes evenly over one second, all with the same contact point. Returns how long
+/// the views take to converge after the last start.
 fn mass_join(count: u32) -> Duration {
     let (mut network, nodes) = nodes(count, 1);
     for node in &nodes {
@@ -81,8 +82,8 @@ fn hundred_tls_nodes_converge_within_15s() {
     assert!(mass_join(100) <= secs(15));
 }
 
-/// This takes a minute of processor time and a gigabyte of memory, because each node stores the
-/// signed identity and the signature of every other one.
+/// Needs a minute of CPU time and a gigabyte of memory, since every node stores every other node's
+/// signed identity and signature.
 #[test]
 #[ignore = "takes a minute and a gigabyte: cargo test --release --lib -- --ignored thousand_tls"]
 fn thousand_tls_nodes_converge_within_15s() {
@@ -155,8 +156,8 @@ fn assert_false_deaths_are_refuted(count: u32) {
     assert!(complete.unwrap().is_some());
 }
 
-/// Gossip and syncs repeat known updates over and over. A node verifies the signature of an update
-/// only while the update is new.
+/// Gossip and syncs repeat the same updates many times, but a node should only verify an update's
+/// signature the first time.
 #[test]
 fn known_update_is_never_verified_twice() {
     let (mut network, nodes) = formed(30, 1);
@@ -171,8 +172,8 @@ fn known_update_is_never_verified_twice() {
             )
         })
     };
-    // Each node knows each other one in one version. A record that a node receives during a join
-    // needs no check of its own.
+    // Each node has seen one version of every other node's record. Records received during a join
+    // don't need a separate check.
     let (verified, received) = counted(&network);
     let pairs = 30 * 29;
     assert!(
@@ -189,7 +190,7 @@ fn known_update_is_never_verified_twice() {
     assert!(more - received > 30 * 120, "too few datagrams");
 }
 
-/// The figures are for a record with an id of four digits and an IPv4 address.
+/// The figures assume a four-digit id and an IPv4 address.
 #[test]
 fn datagram_fits_eight_signed_records() {
     let (network, nodes) = formed(1, 1);

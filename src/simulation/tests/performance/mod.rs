@@ -1,4 +1,4 @@
-//! Tests of the published performance figures.
+//! Tests that back up the published performance figures.
 
 mod membership;
 mod membership_tls;

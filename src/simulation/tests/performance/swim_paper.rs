@@ -1,6 +1,7 @@
-//! Tests that published results hold for our state machine. These are short versions of
-//! `cargo bench --bench papers`. `docs/explanation/measured-results.md` has the results of the long
-//! versions.
+//! Checks that our state machine reproduces the results in the SWIM paper.
+//!
+//! These are shortened versions of `cargo bench --bench papers`, whose full results are in
+//! `docs/explanation/measured-results.md`.
 
 #[path = "../../../../benches/papers/swim.rs"]
 mod swim;
@@ -25,7 +26,7 @@ fn detection_times_match_swim_paper() {
     for (members, seeds, expected) in [(19, 4, 9), (20, 4, 12), (54, 1, 15)] {
         assert_eq!(swim::suspicion_periods(members), expected);
         for crash in (1..=seeds).flat_map(|seed| swim::crashes(members, seed)) {
-            // The group gets smaller, but the setting stays the same.
+            // The suspicion timeout stays the same even as the group shrinks.
             assert_eq!(
                 crash.suspicion,
                 swim::PERIOD * expected,
@@ -37,7 +38,7 @@ fn detection_times_match_swim_paper() {
             periods.push(f64::from(crash.period));
         }
     }
-    // Gossip chooses its targets at random, so the time that it needs has a tail.
+    // Gossip picks its targets at random, so allow for a few slow outliers.
     println!("figure slow disseminations: {slow:?}");
     assert!(slow.len() <= periods.len() / 50);
     assert!(
@@ -49,8 +50,8 @@ fn detection_times_match_swim_paper() {
         "figure first failed probe after a crash, periods: {mean:.2} over {} crashes",
         periods.len()
     );
-    // The standard deviation of one value is 0.96. The limit is three standard errors for about 150
-    // values.
+    // Each sample has a standard deviation of 0.96, so this allows three standard errors for about
+    // 150 samples.
     assert!((mean - 1.582).abs() <= 0.24, "{mean}");
 }
 

@@ -1,4 +1,5 @@
-//! Chaos tests of programs: the effect of each fault, the heal, shrinking and replay.
+//! Tests the chaos harness: what each fault does to a running program, how the cluster heals
+//! afterwards, and how failing runs are shrunk and replayed.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -27,16 +28,17 @@ async fn echo_server(builder: NodeBuilder) -> TestResult<Node> {
     Ok(node)
 }
 
-/// Returns the time of a request, or `None` if it has no reply within a second.
+/// Times a request, returning `None` if no reply arrives within a second.
 async fn round_trip(from: &Node, to: &str) -> Option<Duration> {
     let (began, to) = (Instant::now(), MemberId::new(to).unwrap());
     let reply = timeout(secs(1), from.messenger().request(&to, "echo", "")).await;
     reply.ok()?.ok().map(|_| began.elapsed())
 }
 
-/// Replays a fault that begins at 3 s on three members, and calls `check` with their first nodes
-/// right after that. Then checks that the cluster heals. Returns the members in the order of their
-/// starts.
+/// Replays `fault`, which must begin at 3 s, against three members.
+///
+/// Calls `check` with the original nodes just after the fault begins, then verifies that the
+/// cluster heals. Returns the member ids in start order, including restarts.
 fn during_fault(fault: &str, check: impl AsyncFn(&Testbed, &[Node])) -> Vec<String> {
     let starts = Mutex::new(Vec::new());
     for_each_seed([1], async |network| {
@@ -156,7 +158,8 @@ fn requests_avoid_stalled_connection() {
     });
 }
 
-/// There are more pauses than two members may have connections, and each has a stream.
+/// Opens a stream for each pause, and pauses more times than the connection limit between two
+/// members.
 #[test]
 fn brief_pauses_lose_no_request_or_stream() {
     for_each_seed([1], async |network| {
@@ -206,12 +209,13 @@ fn request_survives_blackhole_during_handshake() {
         let began = Instant::now();
         let (reply, ()) = tokio::join!(biased; request, blackhole);
         reply.unwrap();
-        // The second dial starts after 1.2 s, and each of its round trips takes 0.4 s.
+        // The second dial starts after 1.2 s, and each round trip then takes 0.4 s.
         assert_eq!(began.elapsed().as_secs(), 3);
     });
 }
 
-/// A blackhole affects only TCP. The members stay alive here, because they probe over TCP.
+/// Blackholes only affect TCP, so this test blocks UDP instead. The members stay alive by probing
+/// over TCP.
 #[test]
 fn requests_avoid_stalled_quic_connection() {
     for_each_seed([1], async |network| {
@@ -234,7 +238,8 @@ fn requests_avoid_stalled_quic_connection() {
             assert!(round_trip(&node, "n2").await.is_some());
             sleep(secs(2)).await;
             while round_trip(&node, "n2").await.is_none() {}
-            // The first attempt was at 4 s. A dial over TCP starts beside the slow one over QUIC.
+            // The first attempt was made at 4 s. Since the QUIC dial is slow, a TCP dial is raced
+            // against it.
             assert!(network.elapsed() < secs(7), "{:?}", network.elapsed());
             sleep(secs(3)).await;
             assert_eq!(
@@ -273,7 +278,8 @@ fn chaos_leave_restarts_program_gracefully() {
     assert_eq!(starts, ["n1", "n2", "n3", "n2"]);
 }
 
-/// A process that only exits would cut the handler off, and without UDP nobody would see it leave.
+/// Simply exiting would interrupt the handler, and with UDP disabled nobody would see the node
+/// leave.
 #[test]
 fn chaos_leave_finishes_work_and_announces() {
     for_each_seed([1], async |network| {
@@ -344,7 +350,7 @@ fn chaos_pause_stops_program_without_restart() {
     assert_eq!(starts, MEMBERS);
 }
 
-/// A program without a node, which makes a run cheap.
+/// A program that starts no node, to keep runs cheap.
 async fn idle() -> TestResult {
     tokio::spawn(std::future::pending::<()>());
     Ok(())
@@ -390,7 +396,7 @@ fn chaos_draws_every_kind_and_heals() {
     }
 }
 
-/// Fails if the first member has been restarted and the second one has been paused.
+/// Fails only if n1 was restarted and n2 was paused.
 async fn needs_two_faults(network: Testbed, replay: Option<&str>) -> TestResult {
     let starts = Mutex::new(0);
     let chaos = network.chaos(2).mean_gap(Duration::from_millis(300));

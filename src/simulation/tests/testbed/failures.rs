@@ -1,4 +1,5 @@
-//! What makes a run of the testbed fail, and what the failure says.
+//! Tests that panics, hangs and ineffective faults fail a testbed run, and that the failure message
+//! explains why.
 
 use std::env;
 use std::error::Error;
@@ -20,10 +21,10 @@ use phalanx_node::{Node, Request};
 
 pub(super) type TestResult<T = ()> = Result<T, Box<dyn Error + Send + Sync>>;
 
-/// An action that fails a run, and a part of the failure's text.
+/// An action that fails the run, and text that the failure message must contain.
 type Case = (fn(&Testbed), &'static str);
 
-/// Runs a test that must fail with the seed 1. Returns the text of the failure.
+/// Runs a test that is expected to fail with seed 1, and returns the failure message.
 #[track_caller]
 pub(super) fn failure_of(test: impl AsyncFn(Testbed) -> TestResult) -> String {
     let failed = catch_unwind(AssertUnwindSafe(|| for_each_seed([1], test)));
@@ -37,7 +38,7 @@ pub(super) fn assert_contains(text: &str, parts: &[&str]) {
     }
 }
 
-/// Starts the member `a` in the test, and the member `b` in its own process.
+/// Starts member `a` on the test's runtime and member `b` in its own process.
 async fn pair(network: &Testbed) -> TestResult<[Node; 2]> {
     let a = network.node("a").start().await?;
     let b = network.spawn("b", network.node("b").start()).await??;
@@ -108,7 +109,8 @@ fn panic_during_shutdown_fails_seed() {
         |_| drop(tokio::spawn(hold(ExplodesOnDrop))),
         |network| drop(network.spawn("a", hold(ExplodesOnDrop))),
         |_| {
-            // The blocking work has begun, and continues when the runtime drops its tasks.
+            // This blocking work is already running, and carries on while the runtime drops its
+            // tasks.
             let (sender, receiver) = mpsc::sync_channel(0);
             spawn_blocking(move || {
                 while receiver.recv().is_ok() {}
@@ -128,7 +130,7 @@ fn panic_during_shutdown_fails_seed() {
     }
 }
 
-/// Runs the current test again in a process of its own, because the panic hook is global.
+/// Reruns the current test in a separate process, since the panic hook is global.
 fn in_own_process(test: impl FnOnce()) {
     const IS_CHILD: &str = "PHALANX_TEST_IS_CHILD";
     if env::var_os(IS_CHILD).is_some() {

@@ -1,4 +1,5 @@
-//! Real nodes and async programs on the simulated network. The times are those of real sockets.
+//! Tests the testbed, which runs real nodes and async programs on the simulated network, and checks
+//! that its timing matches real sockets.
 
 use std::collections::HashMap;
 use std::error::Error;
@@ -23,7 +24,8 @@ use phalanx_test_support::seeds;
 
 type TestResult<T> = Result<T, Box<dyn Error + Send + Sync>>;
 
-/// Starts members in the runtime of the test. The last one has a process of its own.
+/// Starts `count` members on the test's own runtime, except for the last, which gets a separate
+/// process.
 async fn cluster(network: &Testbed, count: usize) -> TestResult<Vec<Node>> {
     let mut nodes = Vec::new();
     for id in 1..=count {
@@ -55,7 +57,7 @@ fn drain_lists_crashed_member_as_unconfirmed_until_declared_dead() {
         let nodes = cluster(&network, 3).await?;
         assert_eq!(nodes[0].drain(secs(30)).await.acknowledged, 2);
         nodes[2].abort().await;
-        // The others declare it dead after 300 ms at the earliest.
+        // It takes at least 300 ms for the member to be declared dead.
         let drained = nodes[0].drain(Duration::from_millis(200)).await;
         assert_eq!(drained.acknowledged, 1, "{:?}", drained.unconfirmed);
         assert_eq!(drained.unconfirmed, [nodes[2].local().id().clone()]);
@@ -65,7 +67,7 @@ fn drain_lists_crashed_member_as_unconfirmed_until_declared_dead() {
     });
 }
 
-/// The drain begins at each step of a join whose contact point is the draining node.
+/// Starts draining a contact point at each step of a join that it's handling.
 #[test]
 fn drain_waits_for_own_pending_joiner() {
     const LATENCY: Duration = Duration::from_millis(100);
@@ -113,8 +115,8 @@ fn leave_is_acknowledged_after_it_cancels_requests() {
     });
 }
 
-/// Causes a fault in the process of the third of three members. Returns the median time until
-/// another member declares it dead.
+/// Applies `fault` to a three-member cluster, and returns the median time until member 1 declares
+/// member 3 dead.
 fn time_until_death(fault: impl Fn(&Testbed)) -> Duration {
     let times = Mutex::new(Vec::new());
     for_each_seed(seeds(1..=9), async |network| {
@@ -148,7 +150,8 @@ fn testbed_detection_times_match_real_processes() {
     }
 }
 
-/// On a busy host, the kernel may close the listener of a killed process after its connections.
+/// On a busy host, the kernel may close a killed process's connections before it closes the
+/// listener.
 #[test]
 fn late_closing_listener_does_not_hide_crash() {
     for_each_seed(seeds(1..=5), async |network| {
@@ -238,7 +241,7 @@ fn testbed_applies_delay_loss_and_protocol_rules() {
         }
         network.remove_rule(lossy);
 
-        // Requests do not need datagrams.
+        // Requests still work with UDP blocked.
         let cut = |protocol| network.add_link_rule(1, 2, Some(protocol), FaultEffect::Cut);
         let datagrams = cut(IpProtocol::Udp);
         assert_eq!(timed_echo(&nodes[0], "2").await.0, Ok(()));
@@ -281,7 +284,7 @@ fn paused_simulated_task_sees_time_jump_on_resume() {
     });
 }
 
-/// Returns all events of `count` members in a run with a partition.
+/// Runs `count` members through a partition and returns a log of all their events.
 fn log(count: usize, seed: u64) -> String {
     let log = Arc::new(Mutex::new(String::new()));
     for_each_seed([seed], async |network| {

@@ -1,8 +1,8 @@
-//! [`AddressFaults`]: wrong and late DNS answers, hosts that lose, regain or add an address, and
-//! briefly lost routes.
+//! Address faults: wrong or late DNS answers, hosts that gain or lose an address, and routes that
+//! briefly disappear.
 //!
-//! They have a random generator of their own, and run beside the faults of the chaos test. So the
-//! seed repeats them, but shrinking does not remove them.
+//! These run alongside the chaos faults and use their own random number generator, so they are
+//! reproducible from the seed but aren't removed by shrinking.
 
 use std::net::{IpAddr, Ipv4Addr};
 use std::time::Duration;
@@ -17,40 +17,41 @@ use super::{CHAOS_DURATION, name, secs};
 use crate::model::rng::SimRng;
 use crate::{NodeId, Testbed};
 
-/// One of this many seeds has these faults. Their runs are long, because DNS caches are.
+/// One seed in this many gets DNS and address faults. Those runs are slow because they have to
+/// outlast DNS caches.
 const SEED_PERIOD: u64 = 6;
-/// The number of times a route is lost, in another one of [`SEED_PERIOD`] seeds.
+/// How many times a route is lost. This happens in one of every [`SEED_PERIOD`] seeds, never
+/// together with the other address faults.
 const LOST_ROUTES: u32 = 3;
-/// The maximum time for which a route is lost.
 const LOST_ROUTE_DURATION_MAX: Duration = secs(4);
-/// The longest lengths of faults. The last one outlasts the time for which a node distrusts DNS.
+/// Upper bounds for a fault's duration. The last is longer than a node distrusts DNS for.
 const DURATIONS_MAX: [Duration; 3] = [secs(5), secs(20), secs(100)];
-/// The time in which a node notices that its address is right again, and joins there.
+/// How long a node takes to notice that its address works again and rejoin with it.
 const REJOIN_TIME: Duration = secs(10);
-/// The address of a wildcard record. It is in a network that no host has.
+/// The wildcard record's target, which is outside every host's networks.
 const INGRESS: IpAddr = IpAddr::V4(Ipv4Addr::new(203, 0, 113, 7));
 
-/// The hosts with two networks, and the faults of a seed. Most seeds have neither.
+/// A seed's dual-homed hosts and address faults. Most seeds have neither.
 #[derive(Debug, Default)]
 pub(super) struct AddressFaults {
-    /// The hosts that also have a public address, with the default route.
+    /// Hosts with an additional public address, which carries the default route.
     pub(super) public: Vec<NodeId>,
     pub(super) faults: Vec<(Window, NodeId, Kind)>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
-    /// The host gets a further address in the network of the cluster, and loses it again.
+    /// The host temporarily gains a second address on the cluster network.
     ExtraAddress,
-    /// The host loses its address in the network of the cluster, and regains it.
+    /// The host temporarily loses its address on the cluster network.
     LostAddress,
-    /// The host keeps its address, but loses the route into the network of the cluster.
+    /// The host keeps its address but loses its route to the cluster network.
     LostRoute,
-    /// The member's name has no address.
+    /// The member's name doesn't resolve.
     MissingAnswer,
-    /// The member's name has an unused address in the network of the cluster.
+    /// The member's name resolves to an unused address on the cluster network.
     StaleAnswer,
-    /// All names have the address [`INGRESS`].
+    /// Every name resolves to [`INGRESS`].
     WildcardAnswer,
 }
 
@@ -68,7 +69,7 @@ impl AddressFaults {
         let public = NodeId::first(members)
             .filter(|_| rng.below(3) > 0)
             .collect();
-        // Each fault gets its own slot, so that those of one host never overlap.
+        // Give each fault its own time slot so that they never overlap on one host.
         let slot = CHAOS_DURATION / LOST_ROUTES;
         let faults = (0..LOST_ROUTES).map(|index| {
             let start = slot * index + rng.up_to(slot / 2);
@@ -107,19 +108,20 @@ impl AddressFaults {
         drawn
     }
 
-    /// Returns whether the seed has none of these faults.
     pub(super) const fn is_empty(&self) -> bool {
         self.faults.is_empty()
     }
 
-    /// Returns the time at which the last fault ends.
+    /// Returns when the last fault ends.
     pub(super) fn healed_at(&self) -> Duration {
         let ends = self.faults.iter().map(|(window, ..)| *window.end());
         ends.max().unwrap_or_default()
     }
 
-    /// Returns the times in which a member may be unreachable. A wrong answer excuses only the
-    /// nodes that must choose an address while it lasts, because it must not harm the others.
+    /// Returns the periods during which each member is allowed to be unreachable.
+    ///
+    /// A wrong DNS answer only excuses nodes that have to pick an address while it's being served.
+    /// All other nodes must be unaffected.
     pub(super) fn outages(&self, lives: &[Life]) -> Vec<(Window, NodeId)> {
         let mut outages = Vec::new();
         for (window, node, kind) in &self.faults {
@@ -141,7 +143,7 @@ impl AddressFaults {
                 Kind::WildcardAnswer => {
                     for (choice, member) in self.choices(lives).filter(|it| overlaps(&it.0, window))
                     {
-                        // The node keeps the wrong address until its own name has the right one.
+                        // The node keeps the wrong address until its own name resolves correctly.
                         let own = self.faults.iter().filter(|it| it.1 == member);
                         let own = own
                             .filter(|it| matches!(it.2, Kind::MissingAnswer | Kind::StaleAnswer));
@@ -152,8 +154,8 @@ impl AddressFaults {
                     }
                 }
                 Kind::ExtraAddress => {
-                    // A node that moved to this address keeps it while it works, so its removal
-                    // is another lost address.
+                    // If the node moved to this address, it stays there for as long as it works, so
+                    // removing it counts as another lost address.
                     let has_moved = self.faults.iter().any(|(lost, host, kind)| {
                         (host, *kind) == (node, Kind::LostAddress) && overlaps(lost, window)
                     });
@@ -165,8 +167,8 @@ impl AddressFaults {
         outages
     }
 
-    /// Returns the times in which a node chooses an address because it has none that works. That
-    /// is at its start, and after its host has lost its address, or the one that replaced it.
+    /// Returns the periods during which a node has no working address and must pick one: at
+    /// startup, and after its host loses its address or the replacement for it.
     fn choices(&self, lives: &[Life]) -> impl Iterator<Item = (Window, NodeId)> {
         let starts = lives
             .iter()
@@ -185,10 +187,10 @@ impl AddressFaults {
         }))
     }
 
-    /// Sets up the hosts, and returns after the last fault.
+    /// Sets up the hosts and applies the faults, returning when the last one ends.
     pub(super) async fn run(&self, network: &Testbed, members: u32) {
         for node in NodeId::first(members).filter(|_| !self.is_empty()) {
-            // The hosts must be created in the order of their numbers.
+            // Hosts must be created in numerical order.
             drop(network.node(name(node)));
             if self.public.contains(&node) {
                 network.add_address(&name(node), ip([198, 51, 100], node));
@@ -207,7 +209,7 @@ impl AddressFaults {
 }
 
 impl Kind {
-    /// Begins or ends a fault.
+    /// Turns the fault on or off.
     fn set(self, network: &Testbed, node: NodeId, is_active: bool) {
         let id = &name(node);
         let answer = |name: &str, ips: &[IpAddr]| network.set_dns(name, is_active.then_some(ips));
@@ -225,7 +227,7 @@ impl Kind {
     }
 }
 
-/// Returns the address of a host in a subnet.
+/// Returns the host's address in the given subnet.
 fn ip([a, b, c]: [u8; 3], node: NodeId) -> IpAddr {
     IpAddr::from([a, b, c, node.0 as u8 + 1])
 }

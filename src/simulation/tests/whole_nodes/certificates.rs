@@ -1,4 +1,4 @@
-//! [`Certificates`]: the certificate files of all members.
+//! Issues and renews the members' certificates.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -8,8 +8,8 @@ use super::setup::{Security, Setup};
 use crate::{CertValidity, CertificateAuthority, NodeCertificate, NodeId, Transcript};
 use phalanx_trust::{InlinePem, SystemRoots, TlsConfig};
 
-/// Each renewal has a new key. Members that share a certificate receive each renewal at different
-/// times, like pods that mount the same Kubernetes Secret.
+/// Every renewal uses a new key. Members that share a certificate pick up each renewal at different
+/// times, like pods mounting the same Kubernetes Secret.
 pub(super) struct Certificates {
     authority: CertificateAuthority,
     validity: CertValidity,
@@ -49,7 +49,6 @@ impl Certificates {
         self.authority.issue(subject, self.validity, &names)
     }
 
-    /// Gives a member a newer certificate.
     pub(super) fn renew(&mut self, node: NodeId) {
         let renewed = match self.shared.iter().position(|it| it.0.contains(&node)) {
             None => self.issue(&name(node), &[node]),
@@ -64,7 +63,6 @@ impl Certificates {
         self.files.insert(node, renewed);
     }
 
-    /// Returns a member's TLS settings.
     pub(super) fn tls_config(&self, node: NodeId) -> TlsConfig {
         let NodeCertificate { chain, key } = &self.files[&node];
         let mut config = TlsConfig {

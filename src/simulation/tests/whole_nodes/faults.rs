@@ -1,4 +1,5 @@
-//! [`Faults`]: the true state of the network and of paused processes, at any time of a run.
+//! The ground truth for a run: which links were faulty and which processes were paused at any given
+//! time.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -10,10 +11,10 @@ use super::setup::Setup;
 use crate::scenario::{FaultAction, PlanStep};
 use crate::{FaultEffect, FaultRule, NodeId};
 
-/// A time span, counted from the start of the run.
+/// A time span, measured from the start of the run.
 pub(super) type Window = RangeInclusive<Duration>;
 
-/// Returns the window of this length that ends at `end`. It begins no earlier than the run.
+/// Returns the `len` leading up to `end`, clamped to the start of the run.
 pub(super) const fn before(end: Duration, len: Duration) -> Window {
     end.saturating_sub(len)..=end
 }
@@ -26,16 +27,17 @@ pub(super) fn covers(outer: &Window, inner: &Window) -> bool {
     outer.start() <= inner.start() && inner.end() <= outer.end()
 }
 
-/// The faults of a run with their times. Crashes and leaves are in the history of each node.
+/// A run's faults and when they were active. Crashes and leaves are recorded in each node's history
+/// instead.
 #[derive(Default)]
 pub(super) struct Faults {
     rules: Vec<(Window, FaultRule)>,
-    /// The rule that blocks UDP, which leaves links clean except during `warm_ups`.
+    /// The rule that blocks UDP. Links behind it still count as clean, except during `warm_ups`.
     firewall: Option<(Window, FaultRule)>,
     warm_ups: Vec<(Window, NodeId)>,
     pauses: Vec<(Window, NodeId)>,
     blackholes: Vec<(Window, NodeId)>,
-    /// The times in which a member may have no address that others reach.
+    /// Periods during which a member may have no reachable address.
     outages: Vec<(Window, NodeId)>,
     /// The periods in which one member may refuse another's new key.
     pub(super) key_conflicts: Vec<(Window, [NodeId; 2])>,
@@ -75,7 +77,7 @@ impl Faults {
         faults
     }
 
-    /// Returns whether no fault has touched two members or the link between them in the window.
+    /// Returns `true` if no fault affected either member or the link between them during `window`.
     pub(super) fn is_clean(&self, one: NodeId, other: NodeId, window: &Window) -> bool {
         let on_link = self.rules.iter().filter(|(_, rule)| {
             one != other && (rule.links.contains(one, other) || rule.links.contains(other, one))
@@ -94,8 +96,8 @@ impl Faults {
             && !conflicts.any(|(span, members)| is_pair(members) && overlaps(span, window))
     }
 
-    /// Returns whether datagrams between two members could be lost in the window while their
-    /// connection kept working.
+    /// Returns `true` if datagrams between two members could have been lost during `window` while
+    /// their connection kept working.
     pub(super) fn loses_only_datagrams(&self, one: NodeId, other: NodeId, window: &Window) -> bool {
         let is_lossy =
             |(_, rule): &&(Window, FaultRule)| matches!(rule.effect, FaultEffect::Lose(_));
@@ -111,19 +113,20 @@ impl Faults {
         spans.any(|span| overlaps(span, window))
     }
 
-    /// Returns whether a firewall has forgotten the connections of a member in the window.
+    /// Returns `true` if a firewall dropped the member's connections during `window`.
     pub(super) fn is_blackholed(&self, node: NodeId, window: &Window) -> bool {
         let mut blackholes = self.blackholes.iter();
         blackholes.any(|(span, hit)| *hit == node && overlaps(span, window))
     }
 
-    /// Returns whether one rule has dropped all packets in this direction throughout the window.
+    /// Returns `true` if a single rule dropped every packet from `from` to `to` throughout
+    /// `window`.
     pub(super) fn is_cut(&self, from: NodeId, to: NodeId, window: &Window) -> bool {
         let mut rules = self.rules.iter();
         rules.any(|(span, rule)| covers(span, window) && rule.blocks_all(from, to))
     }
 
-    /// Returns whether a process was paused throughout the window.
+    /// Returns `true` if the process was paused throughout `window`.
     pub(super) fn is_paused(&self, node: NodeId, window: &Window) -> bool {
         let mut pauses = self.pauses.iter();
         pauses.any(|(span, paused)| *paused == node && covers(span, window))

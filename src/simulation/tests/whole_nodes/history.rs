@@ -1,6 +1,6 @@
-//! [`History`]: what the members have done and seen in a run, through the public API of their nodes.
+//! A record of everything the members did and saw during a run, as observed through the public API.
 //!
-//! All times count from the start of the run.
+//! All times are measured from the start of the run.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -14,21 +14,21 @@ use phalanx_gossip::member::Generation;
 use phalanx_messages::MessageError;
 use phalanx_protocol::membership::QuorumStatus;
 
-/// The time of something that has not happened.
+/// The timestamp for something that hasn't happened.
 pub(super) const NEVER: Duration = Duration::MAX;
 
-/// A kind of work that has succeeded, or a failure that a run must provoke.
+/// An outcome that runs are expected to produce, whether successful work or a provoked failure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Work {
-    /// A reply has come over the transport under test.
+    /// A reply arrived over the transport under test.
     Reply,
     OneWayMessage,
     Broadcast,
     FailedMessage,
     SlowReply,
-    /// A stream has ended cleanly in both directions, over the transport under test.
+    /// A stream over the transport under test finished cleanly in both directions.
     CompleteStream,
-    /// A reader has got some bytes, and then an error.
+    /// A reader received some bytes followed by an error.
     BrokenStream,
     MetadataChange,
     Renewal,
@@ -40,7 +40,7 @@ pub(super) enum Work {
 }
 
 impl Work {
-    /// Each kind, with the activity that it needs.
+    /// Every outcome, paired with the activity needed to produce it.
     pub(super) const ALL: [(Self, Option<Activity>); 14] = [
         (Self::Reply, Some(Activity::Request)),
         (Self::OneWayMessage, Some(Activity::OneWayMessage)),
@@ -59,79 +59,79 @@ impl Work {
     ];
 }
 
-/// The records of all members.
 #[derive(Default)]
 pub(super) struct History {
     pub(super) work: BTreeMap<Work, usize>,
-    /// Each node that has run, in the order of the starts.
+    /// Every node that ran, in start order.
     pub(super) lives: Vec<Life>,
     pub(super) messages: BTreeMap<MessageId, Message>,
-    /// The messages that a handler has seen.
+    /// The messages that reached a handler.
     pub(super) handled: BTreeSet<MessageId>,
 }
 
-/// The id of a message's payload, and its recipient. A broadcast has one payload for all.
+/// A payload id and a recipient. Both are needed because a broadcast sends everyone the same
+/// payload.
 pub(super) type MessageId = (u64, NodeId);
 
-/// One node of a member. Each restart gives the member a new one.
+/// Identifies one run of a member. Each restart creates a new one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct LifeId {
     pub(super) member: NodeId,
     pub(super) generation: Generation,
 }
 
-/// The records of one node.
+/// Everything recorded about one node, from start to stop.
 pub(super) struct Life {
     pub(super) id: LifeId,
     pub(super) started_at: Duration,
-    /// The time at which its program has begun to drain or to leave.
+    /// When the program began to drain or leave.
     pub(super) retired_at: Duration,
     pub(super) leave: Option<Leave>,
-    /// The time at which it has stopped or was killed.
+    /// When the node stopped or was killed.
     pub(super) ended_at: Duration,
-    /// Each change of the members in its live view.
+    /// The members in its live view, recorded at every change.
     pub(super) views: Vec<(Duration, BTreeSet<LifeId>)>,
-    /// Each change of the members that it considers alive or suspect. Unlike the live view, these
-    /// include members that are draining or whose metadata is missing.
+    /// The members that it considers alive or suspect, recorded at every change. Unlike the live
+    /// view, this includes members that are draining or whose metadata is missing.
     pub(super) records: Vec<(Duration, BTreeSet<LifeId>)>,
-    /// Each time at which a member has left its live view because it was dead.
+    /// The members removed from its live view as dead, and when.
     pub(super) deaths: Vec<(Duration, LifeId)>,
-    /// Each time that it blamed a firewall, and for which member.
+    /// When it blamed a firewall, and for which member.
     pub(super) firewall_warnings: Vec<(Duration, NodeId)>,
     /// Its quorum status at each poll.
     pub(super) quorum: Vec<(Duration, QuorumStatus)>,
-    /// The newest version of its own metadata.
+    /// The latest version of its own metadata.
     pub(super) metadata_version: u64,
     /// When it last changed its metadata.
     pub(super) metadata_changed_at: Option<Duration>,
-    /// The newest version of each other node's metadata that its events have reported.
+    /// The latest metadata version that its events reported for each other node.
     pub(super) metadata_seen: BTreeMap<LifeId, u64>,
-    /// The time for which each burst of slow requests can be open, and its recipient.
+    /// When each burst of slow requests may have been in flight, and who it was sent to.
     pub(super) bursts: Vec<(Window, NodeId)>,
     /// The lifetime and recipient of each stream that it opened.
     pub(super) streams: Vec<(Window, NodeId)>,
 }
 
-/// A call of `Node::leave`.
+/// A call to `Node::leave`.
 #[derive(Clone, Copy)]
 pub(super) struct Leave {
     pub(super) at: Duration,
     pub(super) timeout: Duration,
-    /// The version of the node's metadata before the call.
+    /// The node's metadata version before the call.
     pub(super) metadata_version: u64,
-    /// True unless the process was killed first.
+    /// False if the process was killed before the call returned.
     pub(super) has_returned: bool,
-    /// True if it returned `LeaveTimedOut`.
+    /// Whether the call returned `LeaveTimedOut`.
     pub(super) has_timed_out: bool,
 }
 
-/// A request, a one-way message, or the part of a broadcast for one member.
+/// A request, a one-way message or one recipient's copy of a broadcast.
 pub(super) struct Message {
     pub(super) activity: Activity,
-    /// The index of the sender in [`History::lives`].
+    /// The sender's index in [`History::lives`].
     pub(super) sender: usize,
     pub(super) sent_at: Duration,
-    /// True if the sender had not called `Node::leave` yet.
+    /// Whether it was sent before the sender called `Node::leave`.
     pub(super) precedes_leave: bool,
     /// What the sender was told, and when.
     pub(super) outcome: Option<(Duration, Result<(), MessageError>)>,
@@ -182,25 +182,26 @@ impl Life {
         }
     }
 
-    /// Returns whether the node has run throughout the window, and has not begun to drain or leave.
+    /// Returns `true` if the node was running throughout `window` and hadn't begun to drain or
+    /// leave.
     pub(super) fn runs(&self, window: &Window) -> bool {
         let end = self.retired_at.min(self.ended_at);
         covers(&(self.started_at..=end), window) && *window.end() != end
     }
 
-    /// Returns whether it may have had slow requests open at another node in the window.
+    /// Returns `true` if slow requests to `other` may have been in flight during `window`.
     pub(super) fn has_burst(&self, other: &Self, window: &Window) -> bool {
         let mut bursts = self.bursts.iter();
         bursts.any(|(open, to)| *to == other.id.member && overlaps(open, window))
     }
 
-    /// Returns whether its live view had another node at this time.
+    /// Returns `true` if `other` was in this node's live view at time `at`.
     pub(super) fn sees(&self, other: &Self, at: Duration) -> bool {
         let view = self.views.iter().rfind(|(since, _)| *since <= at);
         view.is_some_and(|(_, view)| view.contains(&other.id))
     }
 
-    /// Returns whether its live view had another node at any time until this one.
+    /// Returns `true` if `other` was in this node's live view at any time up to `until`.
     pub(super) fn has_seen(&self, other: &Self, until: Duration) -> bool {
         let mut views = self.views.iter();
         views.any(|(since, view)| *since <= until && view.contains(&other.id))

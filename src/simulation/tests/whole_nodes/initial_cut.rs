@@ -1,7 +1,7 @@
-//! [`InitialCut`]: a link that is already broken when its members first start.
+//! A link that is already broken when the members first start.
 //!
-//! Chaos faults begin only once all members are running, by which time they have usually met. Like
-//! address faults, this one runs beside them, so shrinking does not remove it.
+//! Chaos faults only begin once all members are running, by which time they have usually met. Like
+//! the address faults, this fault runs alongside them, so shrinking doesn't remove it.
 
 use std::time::Duration;
 
@@ -49,9 +49,9 @@ impl InitialCut {
         (Duration::ZERO..=self.until, rule)
     }
 
-    /// Breaks the link, and returns after repairing it. Must be polled before any member starts.
+    /// Breaks the link and returns after repairing it. Must be polled before any member starts.
     pub(super) async fn run(&self, network: &Testbed, members: u32) {
-        // The rule needs its hosts, which must be created in order.
+        // The hosts must exist before the rule is added, and must be created in order.
         for node in NodeId::first(members) {
             drop(network.node(name(node)));
         }

@@ -1,7 +1,7 @@
-//! [`LastingFaults`]: faults that nobody repairs, or only much later.
+//! Faults that are repaired much later, or never.
 //!
-//! Chaos faults all heal, which hides bugs that a returning member would paper over. These run
-//! beside them, so shrinking does not remove them.
+//! Chaos faults all heal, which can hide bugs that a returning member papers over. Lasting faults
+//! run alongside them and aren't removed by shrinking.
 
 use std::time::Duration;
 
@@ -19,7 +19,7 @@ use phalanx_node::transport::Transport;
 pub(super) struct LastingFaults {
     /// A host that drops off the network for good, and when.
     pub(super) lost_host: Option<(NodeId, Duration)>,
-    /// The paths on which a firewall passes only TCP from the start, and when it opens.
+    /// The paths on which a firewall blocks UDP from the start, and when it stops doing so.
     pub(super) blocked_udp: Option<(LinkSet, Duration)>,
 }
 
@@ -69,8 +69,8 @@ impl LastingFaults {
         Some((Duration::ZERO..=opens_at, rule))
     }
 
-    /// Returns the periods in which members may not have noticed the firewall yet. After those, it
-    /// excuses nothing.
+    /// Returns the periods during which members may not have noticed the firewall yet. Outside
+    /// these, the firewall is no excuse for breaking a promise.
     pub(super) fn warm_ups(&self, members: u32, lives: &[Life]) -> Vec<(Window, NodeId)> {
         let Some((_, opens_at)) = self.blocked_udp else {
             return Vec::new();
@@ -88,7 +88,7 @@ impl LastingFaults {
     pub(super) async fn run(&self, network: &Testbed, members: u32) {
         let apply = async |fault: Option<(Window, FaultRule)>| {
             let Some((window, rule)) = fault else { return };
-            // The rule needs its hosts, which must be created in order.
+            // The hosts must exist before the rule is added, and must be created in order.
             for node in NodeId::first(members) {
                 drop(network.node(name(node)));
             }

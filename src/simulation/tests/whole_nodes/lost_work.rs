@@ -10,11 +10,11 @@ use crate::{NodeId, TranscriptEntry};
 
 /// How long a leave treats a metadata change as recent, plus a second for publishing it.
 const RECENT_METADATA_TIME: Duration = secs(6);
-/// How long work can outlast its caller over a clean link. A handler may be sleeping, for example.
+/// How long work can outlive its caller on a clean link, for example because a handler is sleeping.
 const WIND_DOWN_TIME: Duration = secs(2);
 
 impl Run<'_> {
-    /// Describes what is wrong with the warning and the result of a leave, if anything.
+    /// Checks a leave's warning and result against the history, and describes any mismatch.
     pub(super) fn false_report(&self, leaver: &Life, leave: Leave) -> Option<String> {
         let who = format!("{leaver}, which leaves at {:?},", leave.at);
         let warning = self.lost_work_warning(leaver, leave);
@@ -42,10 +42,10 @@ impl Run<'_> {
         })
     }
 
-    /// Returns whether a node may have published metadata shortly before its leave, or during it.
+    /// Returns `true` if the node may have published metadata during its leave or shortly before.
     fn has_recent_metadata(&self, leaver: &Life, leave: Leave) -> bool {
         leaver.metadata_changed_at.is_some_and(|changed_at| {
-            // A node that hears from nobody postpones publishing.
+            // A node postpones publishing while it can't hear from anyone.
             let window = before(changed_at + secs(1), RECENT_METADATA_TIME);
             let mut peers = self.running(window.clone());
             changed_at + RECENT_METADATA_TIME >= leave.at
@@ -53,7 +53,8 @@ impl Run<'_> {
         })
     }
 
-    /// Returns whether a message or stream from or to a node may have been unfinished at this time.
+    /// Returns `true` if the node may have had a message or stream in flight, in either direction,
+    /// at time `at`.
     fn has_work(&self, leaver: &Life, at: Duration) -> bool {
         let lives = &self.history.lives;
         let messages = self.history.messages.iter().map(|((_, to), message)| {
@@ -75,7 +76,7 @@ impl Run<'_> {
         })
     }
 
-    /// Returns how long a node may take to learn that its work with a member has ended.
+    /// Returns how long the node may take to learn that its work with `member` is over.
     fn wind_down_time(&self, leaver: &Life, member: NodeId, at: Duration) -> Duration {
         let window = before(at, DETECTION_TIME);
         let mut lives = self.history.lives.iter();

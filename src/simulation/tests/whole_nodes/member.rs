@@ -1,5 +1,7 @@
-//! [`Member`]: the program of each member. It starts a node, records what the node reports, and
-//! does the chores that change the node itself, up to a leave.
+//! The program that each member runs.
+//!
+//! It starts a node, records what the node reports, and occasionally performs a chore, such as
+//! renewing the certificate or leaving the cluster.
 
 use std::collections::BTreeSet;
 use std::num::NonZeroUsize;
@@ -22,7 +24,7 @@ use phalanx_gossip::member::MemberState;
 use phalanx_node::{Node, NodeBuilder, ReloadError, StopReason, StreamItem, next_release};
 use phalanx_protocol::membership::{LiveMember, QuorumStatus};
 
-/// The chores, each as often as its weight.
+/// The chores to pick from. Repeating an entry makes it more likely.
 const CHORES: [Activity; 8] = [
     Activity::ContactPoints,
     Activity::DrainAndLeave,
@@ -33,28 +35,28 @@ const CHORES: [Activity; 8] = [
     Activity::SlowRequests,
     Activity::SlowRequests,
 ];
-/// The longest time between two chores.
+/// The maximum delay between chores.
 const CHORE_GAP_MAX: Duration = secs(14);
-/// The longest time between two changes of [`Activity::FastMetadata`].
+/// The maximum delay between [`Activity::FastMetadata`] changes.
 const FAST_METADATA_GAP_MAX: Duration = Duration::from_millis(200);
-/// The longest timeout of `drain`, and of a hasty `leave`. It is often too short for the open
-/// streams.
+/// The maximum timeout for `drain` and for a hurried `leave`. This is often too short for open
+/// streams to finish.
 const SHORT_TIMEOUT_MAX: Duration = secs(2);
-/// The timeout of a patient `leave`.
+/// The timeout for an unhurried `leave`.
 const LONG_TIMEOUT: Duration = secs(8);
-/// The most operations that a program starts directly before it leaves.
+/// The maximum number of operations started just before a leave.
 const LAST_OPERATIONS_MAX: usize = 8;
-/// The number of messages that a subject handles at a time. It is low, so that slow ones queue.
+/// How many messages a subject handles concurrently. Kept low so that slow messages queue up.
 const HANDLERS_MAX: NonZeroUsize = NonZeroUsize::new(4).expect("4 is not 0");
 
-/// The process of a member.
+/// A member's process.
 pub(super) struct Program {
     terminate: Arc<Notify>,
     main: JoinHandle<()>,
 }
 
 impl Program {
-    /// Starts the program. After each leave of its own, it starts a new node.
+    /// Starts the program. Whenever it leaves of its own accord, it starts a new node.
     pub(super) async fn start(
         cluster: Arc<Cluster>,
         id: String,
@@ -75,10 +77,10 @@ impl Program {
         Ok(Self { terminate, main })
     }
 
-    /// Lets the node leave, as on SIGTERM.
+    /// Leaves gracefully, as if the process had received SIGTERM.
     pub(super) async fn shut_down(self) {
         self.terminate.notify_one();
-        // A panic has failed the run already.
+        // If the task panicked, the run has already failed.
         let _ = self.main.await;
     }
 }
@@ -89,18 +91,18 @@ enum AfterLeave {
     Restart,
 }
 
-/// One node of a member, and the work that it does.
+/// A member's current node and the state needed to drive its workload.
 #[derive(Clone)]
 pub(super) struct Member {
     pub(super) cluster: Arc<Cluster>,
     pub(super) id: NodeId,
     pub(super) node: Node,
-    /// The index of the node's records in the history.
+    /// This node's index in the history's `lives`.
     pub(super) life: usize,
     random: Arc<Mutex<SimRng>>,
 }
 
-/// Records the end of a node when it is dropped, which a crash does too.
+/// Records the node's end time on drop, which also covers crashes.
 struct EndGuard<'a>(&'a Member);
 
 impl Drop for EndGuard<'_> {
@@ -110,11 +112,12 @@ impl Drop for EndGuard<'_> {
     }
 }
 
-// The life of a node.
+// Lifecycle.
 impl Member {
     async fn start(cluster: Arc<Cluster>, id: NodeId, builder: NodeBuilder) -> TestResult<Self> {
         let setup = &cluster.setup;
-        // Each node has its own generator, so that shrinking changes little of the others' work.
+        // Give each node its own generator, so that removing a fault while shrinking barely affects
+        // the other nodes' work.
         let mut random = SimRng::new(cluster.network.random(u64::MAX), &name(id));
         let is_restart = cluster
             .history
@@ -135,7 +138,7 @@ impl Member {
             .tls
             .take_if(|_| setup.security == Security::Plaintext);
         if !setup.addresses.is_empty() {
-            // A node that is bound to one address has no choice.
+            // Bind to the wildcard address so that the node has to choose one to advertise.
             "0.0.0.0".clone_into(&mut config.bind_host);
         }
         config.advertised_host = setup.has_names.then(|| name(id));
@@ -172,7 +175,7 @@ impl Member {
         Ok(member)
     }
 
-    /// Works until the node has left.
+    /// Runs the workload until the node has left.
     async fn run(&self, terminate: &Notify) -> AfterLeave {
         let _end = EndGuard(self);
         let work = async {
@@ -192,7 +195,7 @@ impl Member {
         }
     }
 
-    /// Does a chore from time to time. The last one is a leave.
+    /// Performs chores at random intervals until one of them is a leave.
     async fn do_chores(&self, terminate: &Notify) -> AfterLeave {
         loop {
             tokio::select! {
@@ -249,7 +252,7 @@ impl Member {
         let renewed = self.cluster.certificates.lock().tls_config(self.id);
         match self.node.reload_tls_with(renewed).await {
             Ok(outcome) if outcome.is_renewed => self.cluster.count(Work::Renewal),
-            // The node presents the certificate later, when members have verified it.
+            // The node will present the certificate later, once members have verified it.
             Ok(_) | Err(ReloadError::NotRunning) => {}
             Err(error) => panic!("{id} refuses a valid certificate: {error}"),
         }
@@ -266,7 +269,7 @@ impl Member {
                 self.cluster.count(Work::Drain);
             }
         }
-        // A program works until it leaves, and its last tasks may or may not have had their turn.
+        // Keep working right up to the leave. The last tasks may or may not get to run first.
         for _ in 0..self.below(LAST_OPERATIONS_MAX + 1) {
             self.start_operation();
         }
@@ -275,7 +278,7 @@ impl Member {
             1 => yield_now().await,
             _ => sleep(self.up_to(POLL_INTERVAL)).await,
         }
-        // A long leave must not use up the time that the cluster has for its recovery.
+        // Don't let a long leave eat into the cluster's recovery time.
         let is_patient = self.below(3) > 0 && now() + LONG_TIMEOUT <= CHAOS_DURATION;
         let timeout = if is_patient {
             LONG_TIMEOUT
@@ -299,9 +302,9 @@ impl Member {
     }
 }
 
-// What the node reports.
+// Recording what the node reports.
 impl Member {
-    /// Reads or changes the records of this node.
+    /// Gives access to this node's history.
     pub(super) fn record<T>(&self, change: impl FnOnce(&mut Life) -> T) -> T {
         change(&mut self.cluster.history.lock().lives[self.life])
     }

@@ -1,25 +1,27 @@
-//! The swarm test of Phalanx itself. Each seed draws a cluster of whole nodes, their work and their
-//! faults. The test then checks the promises of `docs/reference/guarantees.md`.
+//! Phalanx's own swarm test.
 //!
-//! | module | owns |
+//! Each seed generates a cluster of complete nodes, a workload and a set of faults. After the run,
+//! the recorded history is checked against the promises in `docs/reference/guarantees.md`.
+//!
+//! | module | purpose |
 //! |---|---|
-//! | `setup` | the cluster, the workload and the kinds of fault of a seed |
-//! | `member` | the program of each member: its node, its chores and its leave |
-//! | `workload` | the messages, streams and metadata of that program |
-//! | `certificates` | the certificates of the members, and their renewals |
-//! | `payload` | bytes that their reader can verify |
-//! | `history` | what the members have done and seen |
-//! | `addresses` | the faults of addresses and of DNS |
+//! | `setup` | picks a seed's cluster, workload and fault kinds |
+//! | `member` | the program that runs each node, performs chores and leaves |
+//! | `workload` | sends messages, opens streams and changes metadata |
+//! | `certificates` | issues and renews certificates |
+//! | `payload` | payloads that the reader can verify |
+//! | `history` | records what the members did and saw |
+//! | `addresses` | address and DNS faults |
 //! | `initial_cut` | a link that is broken from the start |
-//! | `lasting` | a host that never comes back, and a firewall that blocks UDP |
+//! | `lasting` | hosts that never return, and firewalls that block UDP |
 //! | `faults` | the true state of the network |
-//! | `promises` | the checks of the history |
-//! | `lost_work` | the check that a leave reports lost work only with cause |
-//! | `recovery` | the check that the cluster is whole after the faults |
+//! | `promises` | checks the history against each promise |
+//! | `lost_work` | checks that a leave only reports lost work with cause |
+//! | `recovery` | checks that the cluster recovers after the faults |
 //! | `regressions` | runs that once exposed a bug |
 //!
-//! `PHALANX_SEEDS=1000 cargo test --lib whole_nodes` runs more seeds. With `-- --ignored`, it lists
-//! all promises that each seed breaks, and does not stop to shrink.
+//! To run more seeds, use `PHALANX_SEEDS=1000 cargo test --lib whole_nodes`. Add `-- --ignored` to
+//! list every promise that each seed breaks, without stopping to shrink.
 
 mod addresses;
 mod certificates;
@@ -62,33 +64,35 @@ use setup::Setup;
 
 type TestResult<T> = Result<T, Box<dyn Error + Send + Sync>>;
 
-/// The time with faults.
+/// How long faults are injected for.
 const CHAOS_DURATION: Duration = secs(30);
-/// The time after which each request and stream must have ended. It is several times their timeouts.
+/// How long to wait for all requests and streams to finish. This is several times their own
+/// timeouts.
 const COMPLETION_TIMEOUT: Duration = secs(60);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
-/// The latencies of links between data centres, in milliseconds. Their round trip is still within
-/// the default probe timeout.
+/// Latencies between data centres, in milliseconds. A round trip still fits within the default
+/// probe timeout.
 const WAN_LATENCIES_MS: RangeInclusive<u64> = 20..=35;
 
-/// The state that the test shares with all members. It survives their crashes.
+/// State shared between the test and all members, which survives their crashes.
 struct Cluster {
     network: Testbed,
     setup: Setup,
     certificates: Mutex<Certificates>,
     phase: Mutex<Phase>,
-    /// The current node of each member, unless the member leaves.
+    /// Each member's current node. Members that are leaving have no entry.
     nodes: Mutex<BTreeMap<String, Node>>,
     history: Mutex<History>,
-    /// Each open request and stream has a clone. A crash drops it.
+    /// Cloned by every in-flight request and stream, so the reference count tracks them. A crash
+    /// drops the clones.
     open: Arc<()>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Phase {
-    /// Members do all kinds of work.
+    /// Members run the full workload.
     Chaos,
-    /// Members only send messages and streams.
+    /// Members only send messages and open streams.
     Recovery,
     /// Members start no new work.
     Completion,
@@ -99,7 +103,7 @@ impl Cluster {
         *self.phase.lock()
     }
 
-    /// Returns when the last fault ends, or a host is lost for good if that is later.
+    /// Returns when the last fault ends or a host is lost for good, whichever is later.
     fn healed_at(&self) -> Duration {
         let addresses = self.setup.addresses.healed_at();
         let cut = self.setup.initial_cut.as_ref().map(|cut| cut.until);
@@ -112,8 +116,8 @@ impl Cluster {
         *self.history.lock().work.entry(work).or_default() += 1;
     }
 
-    /// Waits until no request or stream is open, for the programs and for their nodes. One that
-    /// hangs has lost its bytes silently.
+    /// Waits until neither the programs nor their nodes have any request or stream in flight. A
+    /// hang here means that data was silently lost.
     async fn complete(&self) -> TestResult<()> {
         let open = || {
             let nodes = self.nodes.lock();
@@ -131,7 +135,7 @@ impl Cluster {
     }
 }
 
-/// Returns the id that a chaos test gives to a member.
+/// Returns the member id that the chaos harness assigns to `node`.
 fn name(node: NodeId) -> String {
     format!("n{}", node.index() + 1)
 }
@@ -145,19 +149,18 @@ fn number(id: &MemberId) -> NodeId {
     NodeId(id.as_str()[1..].parse::<u32>().expect("a member's number") - 1)
 }
 
-/// Returns as many seeds as a release build runs in about three minutes on one processor.
+/// Returns about three minutes' worth of seeds for a release build on one core.
 const fn all_seeds() -> RangeInclusive<u64> {
     1..=400
 }
 
-/// The result of one seed.
 struct Report {
     seed: u64,
     work: BTreeMap<Work, usize>,
     verdicts: Verdicts,
 }
 
-/// Runs a cluster under the given faults, or under random faults for `None`.
+/// Runs a cluster, replaying `faults` if given and generating random faults otherwise.
 async fn run(network: Testbed, setup: Setup, faults: Option<&str>) -> TestResult<Report> {
     let seed = network.transcript().seed();
     println!("seed {seed}: {setup:?}");
@@ -199,7 +202,8 @@ async fn run(network: Testbed, setup: Setup, faults: Option<&str>) -> TestResult
     verdicts.record(Promise::ClusterRecovers, violation(recovered));
     *cluster.phase.lock() = Phase::Completion;
     if lasting.lost_host.is_some() {
-        // Members that a fault kept from noticing the loss get their full time to catch up.
+        // Another fault may have kept members from noticing the loss, so give them the full
+        // detection time.
         let due = cluster.healed_at() + DETECTION_TIME + secs(1);
         sleep(due.saturating_sub(network.elapsed())).await;
     }
@@ -224,8 +228,10 @@ async fn run(network: Testbed, setup: Setup, faults: Option<&str>) -> TestResult
     })
 }
 
-/// Gives each link a latency of its own, without jitter. The simulator draws jitter for each packet,
-/// so it reorders most packets of a burst, which QUIC takes for heavy loss.
+/// Gives each link its own fixed latency.
+///
+/// Jitter is left out because the simulator applies it per packet, which reorders most of a burst
+/// and looks like heavy loss to QUIC.
 fn set_wan_links(network: &Testbed, setup: &Setup, seed: u64) {
     let rng = &mut SimRng::new(seed, "latencies");
     for from in setup.nodes() {
@@ -243,19 +249,21 @@ fn set_wan_links(network: &Testbed, setup: &Setup, seed: u64) {
 
 fn keeps_promises(report: &Report) -> TestResult<()> {
     match report.verdicts.broken.first_key_value() {
-        // Shrinking keeps the first line the same.
+        // Shrinking compares failures by their first line, so keep the details out of it.
         Some((promise, text)) => Err(format!("the promise {promise:?} is broken\n{text}").into()),
         None => Ok(()),
     }
 }
 
-/// Runs the seeds that draw this transport. Two tests share the seeds, so that they run in
-/// parallel, and so that a run with one seed for each test covers both transports.
+/// Runs the seeds that use `transport`.
+///
+/// Splitting the seeds between two tests lets them run in parallel, and covers both transports even
+/// when each test runs a single seed.
 fn run_seeds(transport: Transport) {
     let is_ours = |seed: &u64| Setup::draw(*seed).transport == transport;
     let reports = Mutex::new(Vec::new());
     for_each_seed(seeds(all_seeds().filter(is_ours)), async |network| {
-        // `PHALANX_SEEDS` can name seeds of the other test.
+        // `PHALANX_SEEDS` may select seeds that belong to the other test.
         let Some(seed) = Some(network.transcript().seed()).filter(is_ours) else {
             return Ok(());
         };
@@ -267,7 +275,7 @@ fn run_seeds(transport: Transport) {
     assert_enough_work(&reports.into_inner());
 }
 
-/// Checks that the seeds have not passed only because nothing happened.
+/// Guards against seeds passing merely because nothing happened.
 fn assert_enough_work(reports: &[Report]) {
     for (kind, activity) in Work::ALL {
         let has_activity = |report: &&Report| {
@@ -276,8 +284,8 @@ fn assert_enough_work(reports: &[Report]) {
         let runs: Vec<_> = reports.iter().filter(has_activity).collect();
         let total: usize = runs.iter().filter_map(|run| run.work.get(&kind)).sum();
         println!("{} seeds: {total} {kind:?}", runs.len());
-        // A typical seed has at least 50 replies and streams. But its faults can prevent any kind
-        // of work, so only pairs of seeds have a minimum.
+        // A typical seed completes at least 50 replies and streams, but its faults can prevent any
+        // kind of work, so the minimum is set per pair of seeds.
         let is_frequent = matches!(kind, Work::Reply | Work::CompleteStream);
         let per_pair = if is_frequent { 50 } else { 1 };
         assert!(
@@ -289,8 +297,9 @@ fn assert_enough_work(reports: &[Report]) {
         let is_checked = |run: &&Report| run.verdicts.checked.contains_key(&promise);
         let runs = reports.iter().filter(is_checked).count();
         println!("{runs} of {} seeds check {promise:?}", reports.len());
-        // A precondition that no run meets would hide a broken promise. Only about one seed in 70
-        // keeps a member deaf for long enough, so `regressions` has such a seed.
+        // A promise whose precondition is never met could be broken without anyone noticing. Only
+        // about one seed in 70 keeps a member deaf for long enough, so `regressions` covers that
+        // case.
         let is_due = reports.len() >= 100 && promise != Promise::DeafMemberIsRemoved;
         assert!(runs > 0 || !is_due, "{promise:?} is not checked");
     }
@@ -306,7 +315,7 @@ fn quic_clusters_keep_their_promises() {
     run_seeds(Transport::Quic);
 }
 
-/// A long run should report all its failures, and shrinking each of them would take too long.
+/// Reports every failure in a long run, without taking the time to shrink each one.
 #[test]
 #[ignore = "for long runs"]
 fn no_seed_breaks_any_promise() {

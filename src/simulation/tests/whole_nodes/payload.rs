@@ -1,17 +1,18 @@
-//! Payloads whose first eight bytes are their id. The id decides their length and all other bytes,
-//! so a reader detects a byte that is missing, changed or in the wrong place.
+//! Self-verifying payloads.
+//!
+//! The first eight bytes are an id that determines the length and the rest of the content, so a
+//! reader can detect missing, altered or reordered bytes.
 
 use bytes::Bytes;
 
 const ID_LEN: usize = 8;
-/// Most payloads fit into one packet, because long ones cost CPU time.
+/// Most payloads fit in one packet, to save CPU time.
 const SHORT_LEN_MAX: u64 = 500;
-/// The others need several packets, TLS records and frames.
+/// Long payloads span several packets, TLS records and frames.
 const LONG_LEN_MAX: u64 = 40_000;
-/// One of this many payloads is long.
+/// One payload in this many is long.
 const LONG_ONE_IN: u64 = 16;
 
-/// Returns the payload with this id.
 pub(super) fn new(id: u64) -> Bytes {
     let len_max = match id % LONG_ONE_IN {
         0 => LONG_LEN_MAX,
@@ -24,19 +25,20 @@ pub(super) fn new(id: u64) -> Bytes {
     bytes.into()
 }
 
-/// Returns the id of the reply to a payload.
+/// Returns the payload id to use when replying to `id`.
 pub(super) const fn reply_id(id: u64) -> u64 {
     !id
 }
 
-/// Asserts that these are the first bytes of a payload. Returns its id, if they include it.
+/// Asserts that `bytes` is the start of a valid payload. Returns its id, or `None` if `bytes` is
+/// too short to contain one.
 pub(super) fn verify_prefix(bytes: &[u8]) -> Option<u64> {
     let id = u64::from_be_bytes(*bytes.first_chunk::<ID_LEN>()?);
     assert!(new(id).starts_with(bytes), "a payload has wrong bytes");
     Some(id)
 }
 
-/// Asserts that this is a whole payload, and returns its id.
+/// Asserts that `bytes` is a complete payload and returns its id.
 pub(super) fn verify(bytes: &[u8]) -> u64 {
     let whole = verify_prefix(bytes).filter(|id| new(*id).len() == bytes.len());
     whole.unwrap_or_else(|| {

@@ -1,7 +1,7 @@
-//! [`Promise`]: what users can rely on, and the checks of a [`History`] against the [`Faults`].
+//! Checks each [`Promise`] by comparing a run's [`History`] with its [`Faults`].
 //!
-//! `docs/reference/guarantees.md` states each promise with its bound and its precondition. The
-//! checks run after the last event, so a change of a bound changes no run.
+//! `docs/reference/guarantees.md` gives the time limit and precondition for each promise. The
+//! checks only start once the run is over, so changing a limit never changes the run itself.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -16,24 +16,24 @@ use phalanx_messages::{DeliveryStatus, MessageError};
 use phalanx_node::transport::Transport;
 use phalanx_protocol::membership::QuorumStatus;
 
-/// The time after which a member that nobody can reach is in no live view.
+/// How long an unreachable member may remain in live views.
 pub(super) const DETECTION_TIME: Duration = secs(15);
-/// The time in which a refutation reaches each healthy member.
+/// How long a refutation takes to reach every healthy member.
 const GOSSIP_TIME: Duration = secs(3);
-/// The time after a fault from which it no longer excuses anything.
+/// How long a fault can still excuse failures after it has ended.
 const SETTLE_TIME: Duration = secs(15);
-/// The time for which a path must have worked before requests and quorum probes must pass.
+/// How long a path must have been working before requests and quorum probes are expected to
+/// succeed.
 const PATH_TIME: Duration = secs(5);
-/// The time in which a node notices that a firewall has forgotten an idle connection. That takes a
-/// heartbeat interval and a stall timeout.
+/// How long a node takes to notice that a firewall has dropped an idle connection: one heartbeat
+/// interval plus a stall timeout.
 const STALL_TIME: Duration = secs(7);
-/// The longest time for a request over a working path, including a dial.
+/// The time limit for a request over a working path, including dialing.
 const REQUEST_TIME: Duration = secs(2);
-/// The longest time for which a node may say `Majority` after it was cut off.
+/// How long a node may keep reporting `Majority` after being isolated.
 const STALE_MAJORITY_MAX: Duration = Duration::from_millis(4_500);
-/// The time in which the messages of a leaving node, and the news of its leave, reach a member.
+/// How long a leaving node's last messages and its leave announcement may take to reach a member.
 const LEAVE_TIME: Duration = secs(2);
-/// The time between two checks of each view.
 const VIEW_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -79,17 +79,17 @@ impl Promise {
     ];
 }
 
-/// The results of the checks of one run.
+/// The results of checking one run.
 #[derive(Default)]
 pub(super) struct Verdicts {
-    /// The number of observations against which each promise was checked.
+    /// How many observations each promise was checked against.
     pub(super) checked: BTreeMap<Promise, usize>,
-    /// The first violation of each promise that was broken.
+    /// The first violation of each broken promise.
     pub(super) broken: BTreeMap<Promise, String>,
 }
 
 impl Verdicts {
-    /// Records the check of one observation, and its violation if there is one.
+    /// Counts one observation, and records its violation if there is one.
     pub(super) fn record(&mut self, promise: Promise, violation: Option<String>) {
         *self.checked.entry(promise).or_default() += 1;
         if let Some(violation) = violation {
@@ -98,7 +98,7 @@ impl Verdicts {
     }
 }
 
-/// A run that has ended.
+/// A finished run, ready to be checked.
 pub(super) struct Run<'a> {
     pub(super) setup: &'a Setup,
     pub(super) history: &'a History,
@@ -127,7 +127,7 @@ impl Run<'_> {
         }
     }
 
-    /// Returns the nodes that have run throughout the window.
+    /// Returns the nodes that were running throughout `window`.
     pub(super) fn running(&self, window: Window) -> impl Iterator<Item = &Life> {
         let lives = self.history.lives.iter();
         lives.filter(move |life| life.runs(&window))
@@ -142,7 +142,8 @@ impl Run<'_> {
         others.all(|other| self.faults.is_cut(other, member, window))
     }
 
-    /// Returns whether a node has run with clean links to more than half of the members.
+    /// Returns `true` if the node was running throughout `window`, with clean links to a majority
+    /// of members.
     fn is_healthy(&self, life: &Life, window: &Window) -> bool {
         let peers = self.running(window.clone());
         let reached = peers.filter(|peer| self.is_clean(life, peer, window));
@@ -156,8 +157,8 @@ impl Run<'_> {
 
 // Failure detection.
 impl Run<'_> {
-    /// Checks that a node is in no healthy member's view after nobody could reach it for
-    /// [`DETECTION_TIME`]. A member that is cut off itself waits longer on purpose.
+    /// Checks that healthy members remove a node once it has been unreachable for
+    /// [`DETECTION_TIME`]. Members that are isolated themselves deliberately wait longer.
     fn check_removal(&self, subject: &Life, verdicts: &mut Verdicts) {
         let member = subject.id.member;
         let times =
@@ -186,8 +187,8 @@ impl Run<'_> {
         }
     }
 
-    /// Checks that a member that a healthy node has declared dead does not return to its view while
-    /// it receives nothing.
+    /// Checks that a healthy node doesn't revive a dead member while that member still can't
+    /// receive anything.
     fn check_returns(&self, observer: &Life, verdicts: &mut Verdicts) {
         for (died_at, dead) in &observer.deaths {
             let mut later = observer.views.iter().filter(|(at, _)| at > died_at);
@@ -203,8 +204,8 @@ impl Run<'_> {
         }
     }
 
-    /// Checks that a node declares no member dead with which it has had a working path for
-    /// [`SETTLE_TIME`].
+    /// Checks that a node never declares a member dead if the path between them has been working
+    /// for [`SETTLE_TIME`].
     fn check_deaths(&self, observer: &Life, verdicts: &mut Verdicts) {
         for (at, dead) in &observer.deaths {
             let window = before(*at, SETTLE_TIME);
@@ -228,7 +229,7 @@ impl Run<'_> {
         }
     }
 
-    /// Checks that a node only blames a firewall if something has just dropped its datagrams.
+    /// Checks that a node only blames a firewall if its datagrams really were being dropped.
     fn check_firewall_warnings(&self, life: &Life, verdicts: &mut Verdicts) {
         for (at, peer) in &life.firewall_warnings {
             let window = before(*at, PATH_TIME);
@@ -260,7 +261,7 @@ impl Run<'_> {
         }
     }
 
-    /// Checks that a request over a working path has its reply within [`REQUEST_TIME`].
+    /// Checks that requests over a working path are answered within [`REQUEST_TIME`].
     fn check_requests(&self, verdicts: &mut Verdicts) {
         for ((_, to), request) in &self.history.messages {
             let (sender, at) = (&self.history.lives[request.sender], request.sent_at);
@@ -283,8 +284,9 @@ impl Run<'_> {
             };
             let in_flight = since(Duration::ZERO);
             let promise = if !self.is_clean(sender, recipient, &since(SETTLE_TIME)) {
-                // Loss collapses QUIC's congestion window, and until it has grown back, a request
-                // or its reply can queue behind a burst for seconds. Simulated TCP has no window.
+                // Loss collapses QUIC's congestion window, and until it recovers, a request or
+                // reply can queue behind a burst for seconds. Simulated TCP has no congestion
+                // window.
                 if self.setup.transport == Transport::Quic
                     && (sender.has_burst(recipient, &in_flight)
                         || recipient.has_burst(sender, &in_flight))
@@ -307,13 +309,13 @@ impl Run<'_> {
     }
 }
 
-// The quorum.
+// Quorum.
 impl Run<'_> {
-    /// Checks that a member says `Majority` only if packets have passed in both directions between
-    /// it and a majority of the voters within [`STALE_MAJORITY_MAX`].
+    /// Checks that a member only reports `Majority` if it has exchanged packets with a majority of
+    /// voters within the last [`STALE_MAJORITY_MAX`].
     ///
-    /// Two majorities share a voter. So two members that have reached disjoint sets of voters for
-    /// that time cannot both say `Majority`.
+    /// Any two majorities overlap, so members that have reached disjoint sets of voters for that
+    /// long can't both report `Majority`.
     fn check_majorities(&self, verdicts: &mut Verdicts) {
         let mut passed = BTreeMap::<_, Vec<_>>::new();
         for entry in self.transcript.entries() {
@@ -347,9 +349,10 @@ impl Run<'_> {
         }
     }
 
-    /// Checks that a node does not say `Minority` after it has had a working link for
-    /// [`PATH_TIME`] with a majority of the voters. It must have known them, because it may have
-    /// reached no contact point.
+    /// Checks that a node doesn't report `Minority` once its links to a majority of voters have
+    /// been working for [`PATH_TIME`].
+    ///
+    /// Only voters that it has seen before count, since it may never have reached a contact point.
     fn check_minorities(&self, life: &Life, verdicts: &mut Verdicts) {
         for at in times_of(life, QuorumStatus::Minority) {
             let window = before(at, PATH_TIME);
@@ -366,7 +369,7 @@ impl Run<'_> {
     }
 }
 
-/// Returns each time at which a node has had this status.
+/// Returns the times at which the node reported `status`.
 fn times_of(life: &Life, status: QuorumStatus) -> impl Iterator<Item = Duration> {
     let polls = life.quorum.iter();
     polls.filter(move |it| it.1 == status).map(|it| it.0)
@@ -374,7 +377,8 @@ fn times_of(life: &Life, status: QuorumStatus) -> impl Iterator<Item = Duration>
 
 // Leaves.
 impl Run<'_> {
-    /// Checks what each member with a working link gets from the node with this index.
+    /// Checks that every member with a clean link received the leaving node's last messages,
+    /// metadata and leave announcement.
     fn check_leave(&self, index: usize, leave: Leave, verdicts: &mut Verdicts) {
         let leaver = &self.history.lives[index];
         let deadline = leave.at + LEAVE_TIME;
@@ -413,7 +417,8 @@ impl Run<'_> {
                     && message.precedes_leave
                     && message.sent_at + LEAVE_TIME >= leave.at
                     && leaver.sees(peer, message.sent_at)
-                    // In the same instant, the message may have preceded the new view.
+                    // If both happened in the same instant, the message may have been sent before
+                    // the view changed.
                     && leaver.sees(peer, message.sent_at.saturating_sub(Duration::from_micros(1)))
             });
             for (id, message) in sent {
@@ -426,8 +431,8 @@ impl Run<'_> {
         }
     }
 
-    /// Returns each time at which a node has learned that a member refuses a message because it
-    /// leaves.
+    /// Returns the times at which `sender` learned that `leaver` had refused a message because it
+    /// was leaving.
     fn refusals(&self, sender: &Life, leaver: &Life) -> impl Iterator<Item = Duration> {
         let code = RefusalCode::Leaving;
         let pair = (sender.id, leaver.id.member);

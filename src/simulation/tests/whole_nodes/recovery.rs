@@ -1,4 +1,4 @@
-//! The check that the cluster is whole soon after the last fault.
+//! Checks that the cluster fully recovers soon after the last fault.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -12,16 +12,18 @@ use phalanx_gossip::member::MemberId;
 use phalanx_node::{IncomingStream, Messenger, Node};
 use phalanx_protocol::membership::QuorumStatus;
 
-/// The time after the last fault within which the cluster must be whole.
+/// How long the cluster may take to recover after the last fault.
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(15);
-/// The least time for the check. Members drain and restart until it begins, also without faults.
+/// The minimum time allowed for the check, since members keep draining and restarting until it
+/// begins, even without faults.
 const RESTART_TIMEOUT: Duration = Duration::from_secs(10);
-/// The subject of requests and streams that only test a connection.
+/// The subject used to test connectivity with requests and streams.
 const PING: &str = "ping";
-/// A request that went into a forgotten connection must not keep the check from trying a new one.
+/// Kept short so that a request stuck on a blackholed connection doesn't prevent a retry on a new
+/// one.
 const PING_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Handles the requests and streams of the check.
+/// Registers the handlers that the check relies on.
 pub(super) fn serve(messenger: &Messenger) {
     messenger.handle(PING, async |_| ()).forever();
     let finish = async |incoming: IncomingStream| {
@@ -33,8 +35,10 @@ pub(super) fn serve(messenger: &Messenger) {
     messenger.handle_streams(PING, finish).forever();
 }
 
-/// Waits until all members agree on the view and the metadata, have quorum, advertise addresses
-/// that all reach, and have completed a new request and a new stream with each other.
+/// Waits for a full recovery.
+///
+/// All members must agree on the view and metadata, have quorum, advertise a reachable address, and
+/// complete a fresh request and stream with every member.
 pub(super) async fn check(cluster: &Cluster) -> TestResult<()> {
     let network = &cluster.network;
     let healed_at = cluster.healed_at();
@@ -87,7 +91,7 @@ async fn wait_until_none(
     Ok(())
 }
 
-/// Repeats a request and a stream until both succeed.
+/// Retries a request and a stream until both succeed.
 async fn ping(node: Node, to: MemberId) {
     let messenger = node.messenger();
     let attempt = async || {
@@ -101,8 +105,9 @@ async fn ping(node: Node, to: MemberId) {
     }
 }
 
-/// Returns the first member that is not ready at an address that all others reach. Requests do not
-/// show that, because they can use a connection that the member has dialed.
+/// Describes the first member that isn't ready or advertises an address that someone can't reach.
+///
+/// Requests wouldn't reveal this, since they can reuse a connection that the member dialed itself.
 fn wrong_address(network: &Testbed, nodes: &BTreeMap<String, Node>) -> Option<String> {
     nodes.iter().find_map(|(id, node)| {
         let ip = node.addr().ip();
@@ -113,7 +118,7 @@ fn wrong_address(network: &Testbed, nodes: &BTreeMap<String, Node>) -> Option<St
     })
 }
 
-/// Returns the first thing that a member does not know yet.
+/// Describes the first member found to lack quorum or to have an outdated view or metadata.
 fn disagreement(nodes: &BTreeMap<String, Node>) -> Option<String> {
     for (id, node) in nodes {
         if node.watch_quorum().borrow() != QuorumStatus::Majority {

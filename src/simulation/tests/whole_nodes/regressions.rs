@@ -1,5 +1,7 @@
-//! Runs that once exposed a bug. Each stores its cluster and shrunk faults in full, so that changes
-//! to the generator don't alter what it tests.
+//! Runs that once exposed a bug.
+//!
+//! Each spells out its cluster and shrunk faults in full, so that changes to the generator don't
+//! alter what it tests.
 
 use std::time::Duration;
 
@@ -26,11 +28,11 @@ struct Regression {
     /// Seeds the network, the nodes and the timing of their work.
     seed: u64,
     setup: Setup,
-    /// A scenario timeline. It is empty if the workload or the address faults were enough.
+    /// A scenario timeline, left empty if the workload or address faults alone triggered the bug.
     faults: &'static str,
 }
 
-/// Returns the settings that the regressions have in common unless they say otherwise.
+/// Returns the default setup, which each regression overrides as needed.
 fn base() -> Setup {
     Setup {
         transport: Tcp,
@@ -60,7 +62,7 @@ const fn micros(start: u64, end: u64) -> Window {
 
 fn regressions() -> Vec<Regression> {
     vec![
-        // A wildcard DNS record replaced an address that worked.
+        // A wildcard DNS record displaced a working address.
         Regression {
             seed: 7,
             setup: Setup {
@@ -191,7 +193,7 @@ fn regressions() -> Vec<Regression> {
             },
             faults: "[{at: 5s 136ms, for: 23s 143ms, oneway: {to: n2}}]",
         },
-        // A node that restarted behind a broken link declared the members of the other site dead.
+        // A node that restarted behind a broken link declared the other site's members dead.
         Regression {
             seed: 238,
             setup: Setup {
@@ -242,7 +244,7 @@ fn regressions() -> Vec<Regression> {
                       {at: 12s 304ms, for: 13s 746ms, oneway: {to: n3}}, \
                       {at: 17s 5ms, for: 6s 223ms, oneway: {from: n6, to: n2}}]",
         },
-        // Quorum probes used up the limit for dials to a new member.
+        // Quorum probes exhausted the dial limit for a new member.
         Regression {
             seed: 313,
             setup: Setup {
@@ -276,7 +278,7 @@ fn regressions() -> Vec<Regression> {
             },
             faults: "[{at: 7s 971ms, for: 22s 194ms, cut: {a: n4, b: n3}}]",
         },
-        // An idle node stayed in the live views while it left and refused requests.
+        // An idle node stayed in live views while it was leaving and already refusing requests.
         Regression {
             seed: 406,
             setup: Setup {
@@ -351,7 +353,7 @@ fn regressions() -> Vec<Regression> {
                       {at: 13s 389ms, for: 10s 495ms, pause: n1}, \
                       {at: 17s 834ms, cut: {a: [n1, n2], b: n3}, for: 12s 986ms}]",
         },
-        // A request sent no ping on a connection that was blackholed during a pause.
+        // A request didn't ping a connection that had been blackholed during a pause.
         Regression {
             seed: 3633,
             setup: Setup {
@@ -380,7 +382,8 @@ fn regressions() -> Vec<Regression> {
                       {at: 23s 69ms, for: 7s 88ms, pause: n3}, \
                       {at: 27s 366ms, blackhole: n2}]",
         },
-        // A known limit: a host loses its advertised address under a wildcard DNS record.
+        // A known limitation: a host loses its advertised address while a wildcard DNS record is in
+        // effect.
         Regression {
             seed: 5035,
             setup: Setup {
@@ -404,7 +407,7 @@ fn regressions() -> Vec<Regression> {
             },
             faults: "[]",
         },
-        // The same limit with a stale DNS answer as well.
+        // The same limitation, combined with a stale DNS answer.
         Regression {
             seed: 5425,
             setup: Setup {
@@ -438,7 +441,8 @@ fn regressions() -> Vec<Regression> {
             },
             faults: "[]",
         },
-        // A request waited for a dial that backed off, although a hedged one had reached the member.
+        // A request waited out a dial's backoff even though a hedged dial had already reached the
+        // member.
         Regression {
             seed: 5550,
             setup: Setup {
@@ -457,7 +461,8 @@ fn regressions() -> Vec<Regression> {
                       {at: 26s 644ms, cut: {a: n8, b: n3}, for: 1s 983ms}, \
                       {at: 26s 644ms, restart: {down: 0s, nodes: n8}}]",
         },
-        // A check blamed a leave for a request that preceded the view of its recipient.
+        // The checker blamed a leave for losing a request that was sent before its recipient
+        // appeared in the view.
         Regression {
             seed: 6064,
             setup: Setup {
@@ -498,7 +503,7 @@ fn regressions() -> Vec<Regression> {
             },
             faults: "[{at: 1s 930ms, for: 24s 351ms, link: {loss: 38%}}]",
         },
-        // A metadata fetch sent no ping on a connection that was blackholed during a join.
+        // A metadata fetch didn't ping a connection that had been blackholed during a join.
         Regression {
             seed: 7378,
             setup: Setup {
@@ -526,7 +531,7 @@ fn regressions() -> Vec<Regression> {
                       {at: 25s 666ms, for: 2s 327ms, link: {loss: 45%}}, \
                       {at: 30s 691ms, blackhole: n3}]",
         },
-        // A request waited for a dial to the address of an earlier generation.
+        // A request waited on a dial to a previous generation's address.
         Regression {
             seed: 8281,
             setup: Setup {
@@ -568,13 +573,13 @@ fn regressions() -> Vec<Regression> {
 #[ignore = "many seeds"]
 fn seeds_that_found_bugs_keep_their_promises() {
     for_each_seed(regressions().iter().map(|it| it.seed), async |network| {
-        // `PHALANX_SEEDS` can name other seeds.
+        // `PHALANX_SEEDS` may select seeds that aren't regressions.
         let seed = network.transcript().seed();
         let Some(regression) = regressions().into_iter().find(|it| it.seed == seed) else {
             return Ok(());
         };
         let report = run(network, regression.setup, Some(regression.faults)).await?;
-        // Random seeds rarely check this promise.
+        // Random seeds rarely exercise this promise, so make sure this one does.
         let checked = &report.verdicts.checked;
         assert!(seed != DEAF_SEED || checked.contains_key(&Promise::DeafMemberIsRemoved));
         keeps_promises(&report)

@@ -1,8 +1,8 @@
-//! [`Setup`]: the cluster, the workload and the kinds of fault that a seed draws.
+//! Generates a cluster, workload and fault mix from a seed.
 //!
-//! Each seed leaves some kinds of work and of faults out, because one kind can hide the bugs that
-//! another one finds. For example, a node that always has open streams never leaves while it is
-//! idle. This is swarm testing (Groce et al., ISSTA 2012).
+//! Each seed omits some kinds of work and faults, since one kind can mask the bugs that another
+//! would find. For example, a node that always has streams open never gets to leave while idle.
+//! This technique is known as swarm testing (Groce et al., ISSTA 2012).
 
 use std::ops::RangeInclusive;
 use std::time::Duration;
@@ -18,34 +18,36 @@ use phalanx_node::DEFAULT_PORT;
 use phalanx_node::transport::Transport;
 use phalanx_protocol::membership::VOTERS_MAX;
 
-/// The number of members that are contact points, unless all are.
+/// How many members serve as contact points when not all of them do.
 const CONTACTS_MIN: u32 = 3;
-/// The most contact points at which no host responds.
+/// The maximum number of contact points with no host behind them.
 const STALE_CONTACTS_MAX: usize = 2;
-/// The lengths of faults. A member survives most of the first kind, and none of the last.
+/// Ranges for fault durations. A member survives most faults in the first range and none in the
+/// last.
 const FAULT_DURATIONS: [RangeInclusive<Duration>; 3] = [
     Duration::from_millis(100)..=secs(5),
     Duration::from_millis(100)..=secs(15),
     secs(15)..=secs(25),
 ];
 
-/// Everything that is fixed before a run begins.
+/// Everything that is decided before a run begins.
 #[derive(Debug)]
 pub(super) struct Setup {
     pub(super) transport: Transport,
     pub(super) members: u32,
-    /// The number of voters. They are the last members, and the contact points are the first.
+    /// The number of voters. Voters are taken from the end of the member list, and contact points
+    /// from the start.
     pub(super) voters: u32,
     pub(super) security: Security,
-    /// True if a `{memberId}` rule binds certificates to member ids.
+    /// Whether a `{memberId}` rule binds certificates to member ids.
     pub(super) has_identity_rule: bool,
-    /// True if members get a certificate with a new key whenever they restart.
+    /// Whether members get a new key and certificate on every restart.
     pub(super) restarts_with_new_key: bool,
     pub(super) has_udp: bool,
-    /// True if members advertise and contact each other by name.
+    /// Whether members advertise and contact each other by hostname.
     pub(super) has_names: bool,
     pub(super) is_wan: bool,
-    /// The longest time between the starts of two operations of a member.
+    /// The maximum delay before a member starts its next operation.
     pub(super) operation_gap_max: Duration,
     pub(super) workload: Vec<Activity>,
     pub(super) faults: FaultMix,
@@ -53,7 +55,7 @@ pub(super) struct Setup {
     pub(super) addresses: AddressFaults,
     pub(super) initial_cut: Option<InitialCut>,
     pub(super) lasting: LastingFaults,
-    /// True if each node that starts draws whether it is one of the next release.
+    /// Whether each node randomly runs either the current or the next release when it starts.
     pub(super) has_two_releases: bool,
 }
 
@@ -61,27 +63,27 @@ pub(super) struct Setup {
 pub(super) enum Security {
     OwnCertificates,
     Plaintext,
-    /// The members form this many groups, each of which shares one certificate.
+    /// Members are split into this many groups, each sharing one certificate.
     SharedCertificates(u32),
 }
 
-/// A kind of work that members do.
+/// Something that members can do as part of the workload.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Activity {
     Broadcast,
     /// Replaces the contact points.
     ContactPoints,
-    /// Drains, leaves, and starts a new node.
+    /// Drains, leaves and restarts.
     DrainAndLeave,
-    /// One member changes its metadata faster than it can publish them.
+    /// One member changes its metadata faster than it can be published.
     FastMetadata,
-    /// Leaves without a drain, and starts a new node.
+    /// Leaves without draining, then restarts.
     Leave,
     Metadata,
     OneWayMessage,
     Renewal,
     Request,
-    /// Sends a burst of requests to a handler that takes seconds.
+    /// Sends a burst of requests to a handler that takes seconds to respond.
     SlowRequests,
     Stream,
 }
@@ -99,7 +101,7 @@ impl Setup {
             Transport::Quic => pick(rng, &securities[..2]),
             _ => pick(rng, &securities),
         };
-        // Most clusters are small, because the cost of a run grows with the square of the members.
+        // Favour small clusters, since a run's cost is quadratic in the number of members.
         let members = pick(rng, &[3, 3, 3, 4, 4, 5, 5, 5, 5, 6, 7, 9, 12]);
         let voters_max = members.min(VOTERS_MAX as u32);
         let some_voters = 1 + rng.below(voters_max as usize) as u32;
@@ -157,8 +159,8 @@ impl Setup {
         setup
     }
 
-    /// Draws the contact points of a node. All lists have the first members, because members find
-    /// each other only through a common contact point.
+    /// Picks a node's contact points. The first few members are always included, since nodes can
+    /// only find each other through a shared contact point.
     pub(super) fn draw_contacts(&self, rng: &mut SimRng) -> Vec<String> {
         let live = NodeId::first(pick(rng, &[CONTACTS_MIN, self.members])).map(|node| {
             let address = format!("10.0.0.{}", node.index() + 1);
@@ -177,13 +179,12 @@ impl Setup {
         (self.members - self.voters..self.members).map(NodeId)
     }
 
-    /// Returns whether this many voters are more than half.
     pub(super) const fn is_majority(&self, voters: usize) -> bool {
         voters > self.voters as usize / 2
     }
 
-    /// Returns whether a member can restart with a key that others refuse until they have removed
-    /// its previous process. They may also have missed a renewal.
+    /// Returns `true` if a member can restart with a key that its peers will refuse until they have
+    /// removed its previous process. This includes a renewed key that they missed.
     pub(super) fn has_unbound_keys(&self) -> bool {
         !self.has_identity_rule && (self.restarts_with_new_key || self.has(Activity::Renewal))
     }
@@ -193,12 +194,11 @@ impl Setup {
     }
 }
 
-/// Draws one of the choices.
 pub(super) fn pick<T: Copy>(rng: &mut SimRng, choices: &[T]) -> T {
     choices[rng.below(choices.len())]
 }
 
-/// Draws at least one of the choices, each with its probability in percent.
+/// Picks a non-empty subset of `choices`, including each with its given percentage probability.
 fn subset<T: Copy>(rng: &mut SimRng, choices: &[(T, u32)]) -> Vec<T> {
     loop {
         let is_drawn = |(_, percent): &&(T, u32)| rng.random_bool(Probability::percent(*percent));

@@ -1,5 +1,5 @@
-//! The messages, streams and metadata of a [`Member`]. It asserts that all bytes that it reads are
-//! correct.
+//! The messages, streams and metadata changes that a [`Member`] generates. Every payload is
+//! verified on receipt.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,7 +20,7 @@ const MESSAGE: &str = "message";
 const SLOW: &str = "slow";
 const STALLED: &str = "stalled";
 const STREAM: &str = "stream";
-/// The operations, each as often as its weight.
+/// The operations to pick from. Repeating an entry makes it more likely.
 const OPERATIONS: [Activity; 9] = [
     Activity::Request,
     Activity::Request,
@@ -32,15 +32,15 @@ const OPERATIONS: [Activity; 9] = [
     Activity::Metadata,
     Activity::Broadcast,
 ];
-/// The longest time between two writes. Streams stay open for seconds, so that faults hit them.
+/// The maximum delay between writes. Streams stay open for seconds so that faults have a chance to
+/// hit them.
 const WRITE_GAP_MAX: Duration = secs(1);
-/// The number of writes of a stream in each direction.
+/// The number of writes in each direction of a stream.
 const WRITES: usize = 3;
-/// The longest time that the slow handler takes, and the timeout of its requests.
+/// The slow handler's maximum delay, which is also the timeout for requests to it.
 const SLOW_TIME_MAX: Duration = secs(5);
-/// The number of messages in a flood.
 const FLOOD_MESSAGES: usize = 64;
-/// The lengths of these messages. A flood of the last is twice the window of a connection.
+/// Message sizes for floods. With the largest, a flood is twice the size of a connection's window.
 const FLOOD_MESSAGE_LENS: [usize; 3] = [1 << 10, 16 << 10, 256 << 10];
 
 impl Member {
@@ -59,7 +59,7 @@ impl Member {
             .forever();
     }
 
-    /// Draws an operation, and starts it unless the workload leaves it out.
+    /// Picks a random operation and starts it if it's part of this seed's workload.
     pub(super) fn start_operation(&self) {
         let activity = self.pick(&OPERATIONS);
         let (member, to, id) = (self.clone(), self.any_member(), self.any_id());
@@ -73,8 +73,8 @@ impl Member {
         }
     }
 
-    /// Sends 1 to 64 requests of 1 byte to 256 KiB to the slow handler of a member, or floods it
-    /// with one-way messages.
+    /// Either sends a member's slow handler 1 to 64 requests of 1 byte to 256 KiB, or floods the
+    /// member with one-way messages.
     pub(super) fn start_slow_requests(&self) {
         let (to, now) = (self.any_member(), self.cluster.network.elapsed());
         self.record(|life| life.bursts.push((now..=now + SLOW_TIME_MAX, to)));
@@ -94,8 +94,8 @@ impl Member {
         }
     }
 
-    /// Sends one-way messages to a handler that stalls until `end`. Unlike requests, they are
-    /// acknowledged while they wait in its queue.
+    /// Sends one-way messages to a handler that stalls until `end`. Unlike requests, these are
+    /// acknowledged while still queued.
     fn flood(&self, to: NodeId, end: Duration) {
         let mut payload = (end.as_millis() as u64).to_be_bytes().to_vec();
         payload.resize(self.pick(&FLOOD_MESSAGE_LENS), 0);
@@ -133,7 +133,7 @@ impl Member {
         }
     }
 
-    /// Runs an operation, which counts as open until it ends.
+    /// Spawns an operation and counts it as in flight until it completes.
     fn spawn(&self, operation: impl Future<Output = ()> + Send + 'static) {
         let open = Arc::clone(&self.cluster.open);
         tokio::spawn(async move {
@@ -142,7 +142,8 @@ impl Member {
         });
     }
 
-    /// Counts work unless it may have used another transport, because QUIC falls back to TCP.
+    /// Counts `work` only if it definitely used the transport under test, since QUIC can fall back
+    /// to TCP.
     fn count_if_over_transport(&self, to: NodeId, work: Work) {
         let (mut connections, to) = (self.node.connections(), member_id(to));
         connections.retain(|connection| connection.has_messages && connection.member == to);
@@ -252,8 +253,10 @@ impl Member {
         }
     }
 
-    /// Writes a payload in pieces, and finishes the stream. Returns `None` after an error, or if it
-    /// gives up on purpose. The caller then drops the stream.
+    /// Writes a payload in pieces and finishes the stream.
+    ///
+    /// Returns `None` on error or when randomly abandoning the stream, in which case the caller
+    /// drops it.
     async fn write(&self, stream: &mut ByteStream, id: u64) -> Option<()> {
         let mut rest = payload::new(id);
         for _ in 1..WRITES {
@@ -268,7 +271,7 @@ impl Member {
         stream.finish().ok()
     }
 
-    /// Reads a payload, and returns its id. Returns `None` after an error.
+    /// Reads and verifies a payload, returning its id, or `None` if the stream fails.
     async fn read(&self, stream: &mut ByteStream) -> Option<u64> {
         let mut read = Vec::new();
         loop {

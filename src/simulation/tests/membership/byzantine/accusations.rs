@@ -1,5 +1,7 @@
-//! Floods of false accusations. Each node checks a member for itself before declaring it dead, and
-//! rate-limits the probe bursts that accusations trigger.
+//! Tests that a flood of false accusations can't kill a member or overload the cluster.
+//!
+//! Each node checks a member for itself before declaring it dead, and rate-limits the probe bursts
+//! that accusations trigger.
 
 use std::time::Duration;
 
@@ -16,8 +18,8 @@ use phalanx_protocol::membership::{ByzantineNode, Membership, MembershipOutput};
 const ATTACKER: usize = 1;
 /// The interval between rounds of accusations.
 const ROUND: Duration = Duration::from_millis(100);
-/// The number of rounds before a member pauses. They outlast a suspicion, so that any gradual
-/// effect on local health would show.
+/// How many rounds to run before pausing a member. This outlasts a suspicion, so any gradual effect
+/// on local health would show up.
 const ROUNDS: u32 = 150;
 
 fn is_attacker(node: NodeId) -> bool {
@@ -34,7 +36,8 @@ fn drop_acks(_: &mut SimWorld, node: NodeId, output: MembershipOutput) -> Option
     (!(is_attacker(node) && is_ack)).then_some(output)
 }
 
-/// The attacker accuses all others ten times a second, and is the silent member of each burst.
+/// The attacker accuses everyone else ten times a second, and never acks the probe bursts that
+/// follow.
 #[test]
 fn byzantine_member_causes_one_burst_in_ten_intervals() {
     let nobody = MemberId::new("nobody").unwrap();
@@ -77,8 +80,8 @@ fn forged_suspicions_do_not_suppress_later_burst() {
     assert!(bursts(&network) > false_alarms);
 }
 
-/// All members are accused ten times a second, in the names of several members. One member is
-/// paused, and cannot refute.
+/// Everyone is accused ten times a second under several accusers' names, while one member is paused
+/// and can't refute.
 #[test]
 fn false_accusations_do_not_kill_paused_member() {
     assert_paused_member_survives(AccusationKind::Dead, 4, 1);

@@ -1,5 +1,7 @@
-//! Attacks on the production state machine. Neither an outsider nor an admitted member can forge the
-//! records or datagrams of a live member that has a different key.
+//! Attacks the production state machine with forged records and datagrams.
+//!
+//! Neither an outsider nor an admitted member may be able to impersonate a live member that holds a
+//! different key.
 
 mod accusations;
 
@@ -30,7 +32,8 @@ use phalanx_protocol::membership::*;
 
 const SEED: u64 = 11;
 
-/// Four members: the owner of the attacked id, the attacker, and two victims.
+/// A four-member cluster: the attacker, the owner of the id it's after, and two victims it tries to
+/// fool.
 struct ByzantineFixture {
     network: Network,
     owner: NodeId,
@@ -59,7 +62,6 @@ impl ByzantineFixture {
         self.network.membership(node).unwrap()
     }
 
-    /// Returns a node's record of the owner.
     fn owner_seen_by(&self, node: NodeId) -> Member {
         self.membership(node)
             .member(&self.id(self.owner))
@@ -67,7 +69,7 @@ impl ByzantineFixture {
             .clone()
     }
 
-    /// Sends these updates from the attacker to both victims.
+    /// Gossips `updates` from the attacker to both victims.
     fn send_updates(&mut self, updates: &[Vec<u8>]) {
         let mut body = Vec::new();
         encode_message(&GossipMessage::Gossip, &mut body);
@@ -86,7 +88,7 @@ impl ByzantineFixture {
         }
     }
 
-    /// Returns a record with the attacker's signature.
+    /// Encodes `record` and signs it with the attacker's key.
     fn sign(&mut self, record: &MemberRecord) -> Vec<u8> {
         let statement = record_statement(&plain_options(0).cluster, &record_body(record));
         let sign =
@@ -95,8 +97,8 @@ impl ByzantineFixture {
         encode_record(record, &signature)
     }
 
-    /// Sends a victim a sync page with this record from the attacker. Returns `None` if that ends
-    /// the sync.
+    /// Sends a victim a sync page containing `record`, as the attacker. Returns `None` if the
+    /// victim aborts the sync.
     fn send_sync_entry(
         &mut self,
         record: &[u8],
@@ -132,7 +134,6 @@ fn accusation(of: &Member, ahead: u32, kind: AccusationKind) -> Vec<u8> {
     })
 }
 
-/// A change that an attacker makes to another member's record.
 type RecordTampering = fn(&mut MemberRecord);
 
 const TAMPERINGS: [(&str, RecordTampering); 7] = [
@@ -152,9 +153,10 @@ const TAMPERINGS: [(&str, RecordTampering); 7] = [
     }),
 ];
 
-/// Returns a tampered record of the owner in every form that the attacker can produce. One is
-/// unsigned, and one has the owner's last signature. The others have the attacker's signature, and
-/// name the owner's identity, the attacker's own, or none.
+/// Tampers with the owner's record and returns every forgery that the attacker could build from it.
+///
+/// One is unsigned and one reuses the owner's last signature. The remaining three are signed by the
+/// attacker, and refer to the owner's identity, the attacker's or none at all.
 fn forgeries(fixture: &mut ByzantineFixture, tamper: RecordTampering) -> [Vec<u8>; 5] {
     let known = fixture.owner_seen_by(fixture.victims[0]);
     let mut record = known.record().clone();
@@ -199,7 +201,8 @@ fn forged_record_in_gossip_is_rejected() {
     }
 }
 
-/// The same forgery fails in a sync or a join, because a page with a forged record aborts the sync.
+/// The same forgeries fail during a sync or join, where a single forged record aborts the whole
+/// exchange.
 #[test]
 fn forged_record_in_sync_page_is_rejected() {
     let mut fixture = ByzantineFixture::new();
@@ -222,8 +225,8 @@ fn forged_record_in_sync_page_is_rejected() {
     }
 }
 
-/// The attacker sends metadata in the owner's name, without a request. The victim closes the
-/// connection, and ignores the metadata.
+/// The attacker sends unsolicited metadata in the owner's name. The victim must ignore it and close
+/// the connection.
 #[test]
 fn unsolicited_metadata_closes_connection() {
     let mut fixture = ByzantineFixture::new();
@@ -315,9 +318,9 @@ fn attacker_cannot_inflate_victim_incarnation() {
     }
 }
 
-/// In a larger cluster, three of ten datagrams are lost, and the attacker accuses one member after
-/// the other for five minutes. Each record still has only its owner's data, and all members are
-/// alive as soon as the attacker stops.
+/// For five minutes, the attacker accuses one member after another in a larger cluster with 30%
+/// packet loss. Records must never contain anything their owner didn't publish, and every member
+/// must be alive once the attack stops.
 #[test]
 fn lossy_cluster_recovers_from_false_accusations() {
     let (mut network, nodes) = formed(10, SEED);
@@ -360,8 +363,8 @@ fn lossy_cluster_recovers_from_false_accusations() {
     assert!(back.unwrap().is_some(), "seed {SEED}");
 }
 
-/// Returns an identity for the owner's id with the attacker's certificate, as valid as the attacker
-/// can make it, and a matching record.
+/// Builds the most convincing claim to the owner's id that the attacker's certificate allows: a
+/// signed identity and a matching record.
 fn claim_owner_id(fixture: &ByzantineFixture, later: i64) -> (SignedIdentity, Vec<u8>) {
     let known = fixture.owner_seen_by(fixture.victims[0]).record().clone();
     let generation = known.generation.get().checked_add_signed(later).unwrap();
@@ -395,10 +398,9 @@ fn claim_owner_id(fixture: &ByzantineFixture, later: i64) -> (SignedIdentity, Ve
     (identity, record)
 }
 
-/// The way in which a generation ends.
 type StopNodeFn = fn(&mut Network, NodeId);
 
-/// Gives the victims the identity, as if they had fetched it.
+/// Hands `identity` to the victims as if they had fetched it.
 fn verify_at_victims(fixture: &mut ByzantineFixture, identity: &SignedIdentity) {
     for victim in fixture.victims {
         let identity = identity.clone();
@@ -423,8 +425,7 @@ fn attacker_key_cannot_claim_member_id() {
     }
 }
 
-/// The attacker tells the victims that the owner is dead and forgotten. Then it claims the owner's
-/// id.
+/// The attacker tells the victims that the owner is dead and forgotten, then claims its id.
 #[test]
 fn attacker_cannot_steal_live_id_by_forging_removal() {
     let mut fixture = ByzantineFixture::new();
@@ -463,7 +464,7 @@ fn only_later_generation_can_claim_released_id() {
             end(&mut fixture.network, fixture.owner);
             fixture.run(2_000);
             assert_eq!(fixture.owner_seen_by(fixture.victims[0]).state(), gone);
-            // The invariants reject versions that the owner has not issued.
+            // The invariants would reject a version that the owner never issued.
             fixture.network.world.checker.set_unchecked();
             let (identity, record) = claim_owner_id(&fixture, later);
             verify_at_victims(&mut fixture, &identity);
@@ -475,7 +476,7 @@ fn only_later_generation_can_claim_released_id() {
     }
 }
 
-/// The tag covers every byte, and its key is specific to the pair of members.
+/// The tag covers every byte, and each pair of members uses its own key.
 #[test]
 fn datagram_mac_rejects_tampering_and_spoofing() {
     let mut fixture = ByzantineFixture::new();
@@ -495,7 +496,7 @@ fn datagram_mac_rejects_tampering_and_spoofing() {
         altered[at] ^= 1;
         assert!(inject(&altered).is_err(), "byte {at}");
     }
-    // The attacker puts the owner's id on a datagram that it has tagged itself.
+    // The attacker swaps the owner's id into a datagram tagged with its own key.
     let sender_at = from_attacker.len() - TAG_LEN - parse(&from_attacker).unwrap().body.len() - 3;
     let mut spoofed = from_attacker;
     assert_eq!(spoofed[sender_at], b'2');
@@ -554,8 +555,8 @@ fn forged_and_replayed_datagrams_change_nothing() {
     assert!(fixture.network.views_are_complete());
 }
 
-/// Returns one datagram of each kind in the owner's name. The attacker has seen others, but has no
-/// key.
+/// Forges one datagram of each kind in the owner's name, as an attacker that has watched the
+/// traffic but holds no key.
 fn forge(owner: &Member, to: &MemberId, rng: &mut Pcg64) -> Vec<Vec<u8>> {
     let generation = owner.record().generation;
     let probe = rng.random();
