@@ -1,24 +1,24 @@
-//! [`Authorizer`]: authorizes the requests to the management port.
+//! Access control for the management port.
 //!
-//! | path | allowed clients |
+//! | path | who may access it |
 //! |---|---|
-//! | `/startup`, `/ready`, `/health` | all, because the response is only a status |
-//! | `/` | all, because the page has no data. It asks the user for the token |
-//! | `/metrics` | clients with the token or a certificate of `management.server.ssl.trustCertificate`, or all with `management.server.metricsPublic` |
-//! | the rest | clients with the token |
+//! | `/startup`, `/ready`, `/health` | anyone, since the response is just a status code |
+//! | `/` | anyone, since the page contains no data and prompts for the token |
+//! | `/metrics` | clients with the token or a certificate issued by `management.server.ssl.trustCertificate`, or anyone if `management.server.metricsPublic` is set |
+//! | everything else | clients with the token |
 //!
-//! The default is to deny. Only a server on loopback without a token serves clients without
-//! credentials. If it has `management.server.ssl.trustCertificate`, its metrics still need a
-//! certificate.
+//! Access is denied by default. The exception is a server on loopback with no token configured,
+//! which accepts anonymous clients. Even then, metrics require a client certificate if
+//! `management.server.ssl.trustCertificate` is set.
 //!
-//! A browser on this machine can reach loopback for any page that it shows. Therefore requests from
-//! pages of another origin are refused. Requests for an unknown host name are refused too, because
-//! a page could change the address of its own name to ours (DNS rebinding). The known hosts are all
-//! IP addresses, `localhost`, the configured name, and the names in the certificate.
+//! Loopback alone isn't enough protection, because any web page open in a local browser can send
+//! requests to it. The server therefore rejects cross-origin requests. It also rejects unknown host
+//! names, which stops a page from pointing its own name at our address (DNS rebinding). It accepts
+//! any IP address, `localhost`, the configured name and the names in its certificate.
 //!
-//! A request with the token skips both checks, because a foreign page does not have it. So services
-//! and ingresses work under any name. A client certificate skips them only for metrics, because
-//! browsers send it without being asked.
+//! Requests with a valid token skip both checks, since a hostile page wouldn't know the token. This
+//! lets services and ingresses use any host name. A client certificate only skips the checks for
+//! metrics, because browsers present certificates automatically.
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
@@ -31,11 +31,9 @@ use phalanx_config::AdminConfig;
 use phalanx_protocol::crypto::JoinToken;
 use phalanx_trust::ClientHandshakeFailure;
 
-/// The paths of health probes, which need no credentials.
+/// Health probe paths, which never require credentials.
 pub(super) const PROBE_PATHS: [&str; 3] = ["/startup", "/ready", "/health"];
-/// The path at which a browser gets the dashboard.
 const DASHBOARD_PATH: &str = "/";
-/// The path of the metrics, which the configuration can make public.
 pub(super) const METRICS_PATH: &str = "/metrics";
 
 /// Authorizes requests by token, client certificate, `Host` and `Origin`.
@@ -47,20 +45,21 @@ pub(super) struct Authorizer {
     scheme: &'static str,
 }
 
-/// The requests that need neither a token nor a certificate. The default allows none.
+/// Which requests are allowed without a token or certificate. The default allows none.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct AccessPolicy {
-    /// All clients may read metrics, with any host name.
+    /// Anyone may read metrics, using any host name.
     metrics_public: bool,
     /// Metrics need no credentials, but `Host` and `Origin` are validated.
     anonymous_metrics: bool,
-    /// The same for all other paths.
+    /// Other paths need no credentials, but `Host` and `Origin` are validated.
     anonymous_api: bool,
 }
 
 impl AccessPolicy {
-    /// Returns the policy for the addresses on which the management port and the metrics port
-    /// listen. The address of a client does not count, because a proxy can connect from loopback.
+    /// Derives the policy from the addresses that the management and metrics ports listen on.
+    ///
+    /// The client's address is deliberately ignored, because a proxy may connect from loopback.
     pub(super) fn new(
         config: &AdminConfig,
         api_addr: Option<SocketAddr>,
@@ -78,29 +77,29 @@ impl AccessPolicy {
     }
 }
 
-/// What the connection reveals about the client.
+/// What we know about a client from its connection.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct HttpClientInfo {
-    /// True if it has a certificate of a CA in `management.server.ssl.trustCertificate`.
+    /// Whether the client presented a certificate issued by a CA in
+    /// `management.server.ssl.trustCertificate`.
     pub(super) has_certificate: bool,
-    /// Its address.
     pub(super) addr: Option<IpAddr>,
 }
 
-/// The reason why a request is refused.
+/// Why a request was denied.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum DenyReason {
-    /// It names an unknown host.
+    /// The request names an unknown host.
     ForeignHost,
-    /// It comes from a page of another origin.
+    /// The request came from a page on another origin.
     ForeignOrigin,
-    /// It has no valid token. For metrics, it has no client certificate either.
+    /// The request lacks a valid token or, for metrics, a client certificate.
     NoToken,
 }
 
 impl Authorizer {
-    /// Creates an authorizer. `hosts` are the known host names, in addition to IP addresses and
-    /// `localhost`.
+    /// Creates an authorizer that accepts the names in `hosts`, as well as `localhost` and any IP
+    /// address.
     pub(super) fn new(
         token: Option<JoinToken>,
         policy: AccessPolicy,
@@ -117,12 +116,11 @@ impl Authorizer {
         }
     }
 
-    /// Requires this token from now on.
+    /// Replaces the token that clients must present.
     pub(super) fn set_token(&self, token: JoinToken) {
         *self.token.write() = Some(token);
     }
 
-    /// Authorizes a request.
     pub(super) fn authorize(
         &self,
         client: HttpClientInfo,
@@ -139,7 +137,8 @@ impl Authorizer {
         let has_token = token
             .as_ref()
             .is_some_and(|token| has_bearer_token(token, headers));
-        // If there is a token, the dashboard reads nothing without it.
+        // When a token is configured, the dashboard page is safe to serve because it can't read
+        // anything without that token.
         if has_token || (token.is_some() && path == DASHBOARD_PATH && is_read) {
             return Ok(());
         }
@@ -158,7 +157,7 @@ impl Authorizer {
             return Err(DenyReason::ForeignHost);
         }
         let mut origins = headers.get_all(ORIGIN).iter();
-        // Browsers send this header also in requests without an origin, such as those for images.
+        // Browsers send this header even on requests that have no `Origin`, such as image loads.
         let site = headers.get("sec-fetch-site");
         let is_foreign = site.is_some_and(|site| site != "same-origin" && site != "none");
         let mode = headers.get("sec-fetch-mode");
@@ -184,13 +183,12 @@ impl Authorizer {
         if host.parse::<IpAddr>().is_ok() || self.hosts.contains(&host) {
             return true;
         }
-        // A wildcard in a certificate stands for one label.
+        // A certificate wildcard matches exactly one label.
         host.split_once('.')
             .map(|(_, rest)| format!("*.{rest}"))
             .is_some_and(|pattern| self.hosts.contains(&pattern))
     }
 
-    /// Returns whether an origin belongs to a page of this server.
     fn is_same_origin(&self, origin: &[u8], authority: Option<&Authority>) -> bool {
         authority.is_some_and(|authority| {
             format!("{}://{authority}", self.scheme)
@@ -200,8 +198,8 @@ impl Authorizer {
     }
 }
 
-/// Returns whether the request has the token. It compares MACs instead of tokens, so that the
-/// comparison takes constant time.
+/// Returns whether the request carries the token. Compares MACs rather than the tokens themselves,
+/// so that the check runs in constant time.
 fn has_bearer_token(token: &JoinToken, headers: &HeaderMap) -> bool {
     let presented = headers
         .get(AUTHORIZATION)
@@ -216,7 +214,7 @@ fn has_bearer_token(token: &JoinToken, headers: &HeaderMap) -> bool {
 impl DenyReason {
     pub(super) const ALL: [Self; 3] = [Self::ForeignHost, Self::ForeignOrigin, Self::NoToken];
 
-    /// Returns the HTTP status, the metric label, and the explanation for the client.
+    /// Returns the HTTP status, the metric label and the explanation sent to the client.
     pub(super) const fn details(self) -> (StatusCode, &'static str, ClientHandshakeFailure) {
         match self {
             Self::ForeignHost => (
@@ -250,7 +248,7 @@ impl DenyReason {
     }
 }
 
-/// Returns the host in the request, or `None` if there is none. Browsers always send one.
+/// Returns the request's host, or `None` if it has none, which never happens with a browser.
 fn authority(uri: &Uri, headers: &HeaderMap) -> Result<Option<Authority>, DenyReason> {
     let mut hosts = headers.get_all(HOST).iter();
     let read = |host: &HeaderValue| Authority::try_from(host.as_bytes());
@@ -287,7 +285,7 @@ mod tests {
     }
 
     type Headers = &'static [(&'static str, &'static str)];
-    /// The server, the method, the URI, the headers, and the expected decision.
+    /// The server setup, method, URI, headers and expected decision.
     type AuthCase = (
         AuthTestSetup,
         &'static str,
@@ -363,7 +361,7 @@ mod tests {
         }
     }
 
-    /// This includes the combinations that a node rejects at startup.
+    /// Also covers combinations that a node would reject at startup.
     #[test]
     fn admin_api_denies_access_unless_explicitly_granted() {
         let addrs = [None, Some("127.0.0.1:1"), Some("0.0.0.0:1"), Some("[::]:1")];

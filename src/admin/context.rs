@@ -1,4 +1,4 @@
-//! [`AdminState`]: the state that all handlers share.
+//! State shared by all request handlers.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -15,14 +15,13 @@ use phalanx_trust::ClientHandshakeFailure;
 /// The maximum number of open event streams.
 pub(super) const STREAMS_MAX: usize = 256;
 
-/// The state that all handlers share.
 #[derive(Debug)]
 pub(super) struct AdminState {
     pub(super) node: Node,
     pub(super) event_log: EventLog,
     pub(super) config: Arc<ReloadableConfig>,
     pub(super) rejections: RejectionCounts,
-    /// The permits for event streams.
+    /// Limits the number of open event streams.
     pub(super) streams: Arc<Semaphore>,
 }
 
@@ -39,21 +38,20 @@ impl AdminState {
         }
     }
 
-    /// Returns the number of open event streams.
     pub(super) fn streams_open(&self) -> usize {
         STREAMS_MAX - self.streams.available_permits()
     }
 }
 
-/// Counts refused requests by reason, since the start.
+/// Counts the requests rejected since startup, by reason.
 #[derive(Debug, Default)]
 pub(super) struct RejectionCounts(Mutex<BTreeMap<&'static str, u64>>);
 
 impl RejectionCounts {
-    /// The reason for connections that exceeded the connection limit.
+    /// The reason recorded for connections dropped because of the connection limit.
     pub(super) const BUSY: &str = "busy";
 
-    /// Counts a refused request. Returns the number so far.
+    /// Counts a rejected request and returns the new total for its reason.
     pub(super) fn increment(&self, reason: &'static str) -> u64 {
         let mut counts = self.0.lock();
         let times = counts.entry(reason).or_default();
@@ -61,14 +59,13 @@ impl RejectionCounts {
         *times
     }
 
-    /// Returns the number of requests that were refused for a reason.
     pub(super) fn count_of(&self, reason: &str) -> u64 {
         let counts = self.0.lock();
         counts.get(reason).copied().unwrap_or_default()
     }
 
-    /// Counts and logs a refused request. It logs the first, the second, the fourth and so on,
-    /// because the client probably retries.
+    /// Counts a rejected request and logs it. Clients tend to retry, so only the 1st, 2nd, 4th, 8th
+    /// and so on are logged.
     pub(super) fn log_rejection(&self, fault: ClientHandshakeFailure, client: Option<IpAddr>) {
         let ClientHandshakeFailure { cause, remedy } = fault;
         let times = self.increment(cause);

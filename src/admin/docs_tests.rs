@@ -1,4 +1,5 @@
-//! Compares pages of `docs/` with the code: the paths of the management port, and the events.
+//! Checks that the OpenAPI document and the reference pages for endpoints and events match the
+//! code.
 
 use std::fmt::Write;
 use std::{env, fs};
@@ -11,7 +12,7 @@ use crate::responses::*;
 use phalanx_gossip::event::Event;
 use phalanx_test_support::assert_doc_table;
 
-/// After a change of the types, `UPDATE_DOCS=1 cargo test docs` updates the document.
+/// Run `UPDATE_DOCS=1 cargo test docs` to regenerate the document after changing a response type.
 #[test]
 fn openapi_document_matches_routes_and_types() {
     type Responses = (
@@ -33,7 +34,7 @@ fn openapi_document_matches_routes_and_types() {
     expected["components"]["schemas"] = types.take_definitions(true).into();
     expected["info"]["version"] = env!("CARGO_PKG_VERSION").into();
     if env::var_os("UPDATE_DOCS").is_some() {
-        // Without indentation, because the binary contains the file.
+        // Strip the indentation, since the file is embedded in the binary.
         let text = serde_json::to_string_pretty(&expected).unwrap();
         let lines = text.lines().map(|line| line.trim_start().to_owned() + "\n");
         let file = concat!(env!("CARGO_MANIFEST_DIR"), "/openapi.json");

@@ -1,10 +1,10 @@
-//! [`EventLog`]: buffers recent events, so that clients can resume a stream.
+//! Buffers recent events so that clients can resume a stream.
 //!
-//! One task reads the node's events, and stores the text that all readers get. A reader has only a
-//! position in this log, so a hundred readers cost the node no more than one.
+//! A single task reads the node's events and serializes each one once. Readers only keep a position
+//! in the log, so a hundred readers put no more load on the node than one.
 //!
-//! Unauthenticated peers can cause refusals. Therefore refusals have a separate limit, and cannot
-//! evict other events.
+//! Because unauthenticated peers can trigger refusals, those have their own limit and can't evict
+//! other events.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -23,10 +23,10 @@ const EVENTS_MAX: usize = 1_024;
 /// The maximum number of buffered refusals.
 const REFUSALS_MAX: usize = 256;
 
-/// The last events of a node.
+/// A bounded log of a node's recent events.
 #[derive(Debug)]
 pub(super) struct EventLog {
-    /// A number that distinguishes the events of this process from those of an earlier one.
+    /// Distinguishes this process's event ids from those of earlier runs.
     generation: u64,
     has_tls: bool,
     buffer: Mutex<EventBuffer>,
@@ -36,30 +36,28 @@ pub(super) struct EventLog {
 #[derive(Debug, Default)]
 struct EventBuffer {
     events: VecDeque<Arc<EventLogEntry>>,
-    /// Events other than refusals may be missing up to this sequence number.
+    /// The highest sequence number that may have been lost, ignoring evicted refusals.
     lost_through: u64,
 }
 
-/// One event.
 #[derive(Debug)]
 pub(super) struct EventLogEntry {
     pub(super) seq: u64,
     pub(super) view: EventView,
-    /// `view` as JSON.
+    /// `view`, already serialized as JSON.
     pub(super) json: String,
 }
 
-/// The events after a sequence number.
+/// The result of reading the log from a given position.
 #[derive(Debug)]
 pub(super) enum EventBacklog {
-    /// These events. The list may be empty.
+    /// The events after that position, which may be none.
     Entries(Vec<Arc<EventLogEntry>>),
-    /// Some events were evicted. The value counts all events after the sequence number.
+    /// Some events were lost. Holds the total number of events after that position.
     Lagged(u64),
 }
 
 impl EventLog {
-    /// Returns an empty log. `generation` distinguishes this process from others.
     pub(super) fn new(generation: u64, has_tls: bool) -> Self {
         Self {
             generation,
@@ -69,43 +67,42 @@ impl EventLog {
         }
     }
 
-    /// Stores events until the node has ended.
+    /// Records events until the node stops.
     pub(super) async fn record_from(&self, mut events: EventStream) {
         while let Some(event) = events.next().await {
             match event {
                 StreamItem::Event(event) => self.push(events.position(), events.at(), &event),
                 StreamItem::Snapshot(_) => self.skip(events.position()),
-                // A snapshot follows missed events, and has the number of the last one.
+                // Missed events are followed by a snapshot, whose position covers them.
                 _ => {}
             }
         }
     }
 
-    /// Returns the id of the event with this sequence number.
+    /// Formats a sequence number as an event id.
     pub(super) fn id(&self, seq: u64) -> String {
         format!("{}-{seq}", self.generation)
     }
 
-    /// Returns the sequence number of the event with this id, or `None` if it is not from this
-    /// process.
+    /// Extracts the sequence number from an event id, or returns `None` if this process didn't
+    /// issue the id.
     pub(super) fn parse_id(&self, id: &str) -> Option<u64> {
         let (generation, seq) = id.split_once('-')?;
         let seq = seq.parse().ok()?;
         (generation.parse() == Ok(self.generation) && seq <= self.last()).then_some(seq)
     }
 
-    /// Returns the sequence number of the last event.
+    /// Returns the newest event's sequence number.
     pub(super) fn last(&self) -> u64 {
         *self.last.borrow()
     }
 
-    /// Returns all stored events.
     pub(super) fn all(&self) -> Vec<Arc<EventLogEntry>> {
         self.buffer().after(0)
     }
 
-    /// Returns the events after this sequence number. Refusals are in the list only as far as they
-    /// are stored.
+    /// Returns the events after `seq`. Evicted refusals are silently skipped rather than reported
+    /// as lag.
     pub(super) fn after(&self, seq: u64) -> EventBacklog {
         let buffer = self.buffer();
         if seq < buffer.lost_through {
@@ -115,13 +112,14 @@ impl EventLog {
         }
     }
 
-    /// Waits for an event after this sequence number. If the node has ended, this waits forever.
+    /// Waits for an event newer than `seq`. Never completes if the node stops first.
     pub(super) async fn wait_after(&self, seq: u64) {
         let mut last = self.last.subscribe();
         let _ = last.wait_for(|last| *last > seq).await;
     }
 
-    /// Returns the whole view, and the number of the last event before it.
+    /// Returns a snapshot of the node's view, along with the sequence number of the last event it
+    /// reflects.
     pub(super) fn snapshot(&self, node: &Node) -> (u64, SnapshotView) {
         let (seq, members) = AdminHandle::new(node).snapshot();
         let view = SnapshotView {
@@ -139,7 +137,7 @@ impl EventLog {
         self.last.send_replace(seq);
     }
 
-    /// Marks events up to this number as lost, unless they are stored.
+    /// Records a gap in the log ending at `seq`. Events that are already buffered are kept.
     fn skip(&self, seq: u64) {
         self.buffer().lost_through = seq;
         self.last.send_replace(seq);
@@ -170,7 +168,6 @@ impl EventBuffer {
         }
     }
 
-    /// Returns the events with a higher number, in their order.
     fn after(&self, seq: u64) -> Vec<Arc<EventLogEntry>> {
         let first = self.events.partition_point(|entry| entry.seq <= seq);
         self.events.iter().skip(first).cloned().collect()

@@ -1,4 +1,4 @@
-//! The metrics of the management port. Those of the node come from `phalanx_node`.
+//! The management port's own metrics. Node metrics are defined in `phalanx_node`.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -6,10 +6,10 @@ use super::context::{AdminState, RejectionCounts};
 use crate::auth::DenyReason;
 use phalanx_node::metrics::{MetricDefinition, counter, counter_vec, gauge, gauge_vec};
 
-/// The number of lost lines of this process's log. The writer of the log counts them.
+/// The number of log lines this process has dropped, as counted by the log writer.
 pub static LOG_LINES_LOST: AtomicU64 = AtomicU64::new(0);
 
-/// The metrics of the management port, in the order of the page.
+/// The management port's metrics, in output order.
 const METRICS: &[MetricDefinition<AdminState>] = &[
     gauge_vec(
         "phalanx_cluster_size",
@@ -47,7 +47,7 @@ const METRICS: &[MetricDefinition<AdminState>] = &[
     ),
 ];
 
-/// Returns all metrics that have a value now, in the text format of Prometheus.
+/// Renders every metric that currently has a value in the Prometheus text format.
 pub(super) fn text(context: &AdminState) -> String {
     let own = METRICS.iter().flat_map(|row| row.metrics(context));
     phalanx_node::metrics::text(context.node.metrics().chain(own))
@@ -61,7 +61,7 @@ mod tests {
     use phalanx_node::metrics::MetricKind;
     use phalanx_test_support::assert_doc_table;
 
-    /// After a change of the table, `UPDATE_DOCS=1 cargo test docs` updates the page.
+    /// Run `UPDATE_DOCS=1 cargo test docs` to regenerate the page after changing a metric.
     #[test]
     fn metrics_docs_list_every_metric() {
         assert_doc_table("docs/reference/metrics.md", "metrics", &table());

@@ -1,7 +1,7 @@
-//! Accepts connections, runs the TLS handshake, and serves HTTP, with limits and timeouts.
+//! Accepts connections and serves HTTP or HTTPS on them, subject to limits and timeouts.
 //!
-//! The server has its own thread, so its clients cannot delay the node. Only copying a view takes a
-//! moment of the node's time.
+//! The server runs on its own thread, so clients can't hold up the node apart from the brief moment
+//! it takes to copy a view.
 
 use std::io;
 use std::net::IpAddr;
@@ -34,22 +34,22 @@ use phalanx_node::transport::tls::sniff::TLS_HANDSHAKE;
 use phalanx_node::{AdminHandle, EventStream};
 use phalanx_trust::ClientHandshakeFailure;
 
-/// The maximum number of open connections. A further one evicts a connection of the client that has
-/// the most. Therefore no client can keep the server from answering health checks.
+/// The maximum number of open connections.
+///
+/// At the limit, a new connection evicts one from whichever client has the most, so no single
+/// client can block health checks.
 const CONNECTIONS_MAX: usize = 512;
-/// The timeout of the TLS handshake.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
-/// The timeout for reading a request head. It is also the idle timeout of a connection.
+/// How long a client has to send a request head. This doubles as the idle timeout.
 const HEAD_TIMEOUT: Duration = Duration::from_secs(30);
-/// The timeout for a client that does not read pending data.
+/// How long to wait for a client that has stopped reading.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(30);
 /// The maximum size of a request head, in bytes.
 const HEAD_LEN_MAX: usize = 16 * 1024;
-/// The delay after `accept` has failed.
 const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 
-/// Serves in another thread until the returned future is dropped. `events` has all events since the
-/// start of the node.
+/// Runs the server on its own thread until the returned future is dropped. `events` should include
+/// every event since the node started.
 pub(super) async fn serve(
     admin: AdminServer,
     context: Arc<AdminState>,
@@ -69,7 +69,7 @@ pub(super) async fn serve(
             continue;
         };
         let router = router(Arc::clone(&context), Arc::clone(&authorizer));
-        // The socket belongs to the reactor of the other runtime, so it is registered again.
+        // Detach the socket from the caller's runtime so that it can be registered with ours.
         ports.push((listener.into_std()?, router));
     }
     let runtime = Builder::new_current_thread().enable_all().build()?;
@@ -102,7 +102,7 @@ pub(super) async fn serve(
             tokio::select! {
                 _ = ended.changed() => {}
                 () = context.event_log.record_from(events) => {
-                    // The node has ended, but requests about its last state are still served.
+                    // The node has stopped, but keep answering requests about its final state.
                     let _ = ended.changed().await;
                 }
             }
@@ -113,7 +113,7 @@ pub(super) async fn serve(
     Ok(())
 }
 
-/// Serves all connections of one port.
+/// Runs the accept loop for one port.
 async fn accept(
     listener: std::net::TcpListener,
     router: Router,
@@ -152,8 +152,8 @@ async fn accept(
     }
 }
 
-/// Serves a connection until it ends. Returns an error if the client gets no response because of a
-/// misconfiguration that an operator can correct.
+/// Serves a connection until it closes. Returns an error only if the client was turned away because
+/// of a misconfiguration that an operator can fix.
 async fn serve_connection(
     stream: TcpStream,
     from: IpAddr,
@@ -182,7 +182,7 @@ async fn serve_connection(
     let handshake = TlsAcceptor::from(config).accept(stream);
     match timeout(HANDSHAKE_TIMEOUT, handshake).await {
         Ok(Ok(stream)) => {
-            // A wrong certificate would have ended the handshake.
+            // An invalid certificate would already have failed the handshake.
             client.has_certificate = stream.get_ref().1.peer_certificates().is_some();
             serve_http(stream, router.layer(Extension(client))).await;
             Ok(())
@@ -198,13 +198,13 @@ async fn serve_http(stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static
         .header_read_timeout(HEAD_TIMEOUT)
         .max_buf_size(HEAD_LEN_MAX);
     let service = TowerToHyperService::new(router.into_service::<Incoming>());
-    // Errors here are those of the client.
+    // Any error here is the client's fault.
     let _ = http.serve_connection(TokioIo::new(stream), service).await;
 }
 
-// The test needs 127.0.0.2 and many open files.
+// The test needs 127.0.0.2 and a high open file limit.
 #[cfg(target_os = "linux")]
-/// This test uses the real clock, because it fills the accept queue of a real socket.
+/// Uses the real clock, because the test fills a real socket's accept queue.
 #[cfg(test)]
 mod tests {
     use phalanx_config::AdminConfig;
@@ -216,11 +216,11 @@ mod tests {
     use super::*;
     use crate::AdminServer;
 
-    /// The client opens its connections again at once. The probes come from another address, like
-    /// those of a kubelet.
+    /// The idle client reconnects immediately whenever it is evicted, while probes come from a
+    /// different address, as a kubelet's would.
     #[tokio::test]
     async fn idle_connections_do_not_block_health_checks() {
-        // This process has both ends of each connection.
+        // Both ends of every connection are in this process.
         if !phalanx_test_support::require_open_files(4 * CONNECTIONS_MAX as u64) {
             return;
         }
@@ -246,7 +246,7 @@ mod tests {
             });
         }
         for _ in 0..20 {
-            // Kubernetes waits for a second by default.
+            // Kubernetes probes time out after one second by default.
             let response = timeout(Duration::from_secs(1), is_healthy(addr));
             assert!(response.await.expect("an answer in time").unwrap());
         }

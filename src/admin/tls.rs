@@ -1,7 +1,7 @@
-//! The certificate of the management port. It is independent of the certificates of the cluster,
-//! and nodes do not trust it.
+//! Loads the management port's certificate and reloads it when its files change.
 //!
-//! The files are read and checked like those of the cluster, and loaded again when they change.
+//! The files are read and validated in the same way as the cluster's, but this certificate is
+//! otherwise unrelated and isn't trusted by other nodes.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,26 +16,26 @@ use phalanx_node::wall_clock;
 use phalanx_time::ErrorChain;
 use phalanx_trust::{CertLoadError, CertificateInfo, TlsConfig, TlsContext, client_verifier};
 
-/// The interval at which the files are checked for changes.
+/// How often the files are checked for changes.
 pub(super) const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
-/// The current certificate.
+/// The current server certificate, and what is needed to reload it.
 #[derive(Debug)]
 pub(super) struct AdminCertificate {
     options: TlsConfig,
     clients: Option<ClientCertConfig>,
     files_hash: [u8; 32],
-    /// Its DNS names, IP addresses and common name.
+    /// The certificate's DNS names, IP addresses and common name.
     pub(super) hosts: Vec<String>,
     current: watch::Sender<Arc<ServerConfig>>,
 }
 
 impl AdminCertificate {
-    /// Reads the files.
+    /// Loads the certificate from its files.
     ///
     /// # Errors
     ///
-    /// [`CertLoadError`], as for the cluster's certificate.
+    /// Returns [`CertLoadError`] in the same cases as for the cluster's certificate.
     pub(super) fn load(tls: &AdminTlsConfig) -> Result<Self, CertLoadError> {
         let options = tls.trust.clone();
         let now = wall_clock();
@@ -59,20 +59,20 @@ impl AdminCertificate {
         })
     }
 
-    /// Returns the TLS settings for new connections.
+    /// Subscribes to the TLS configuration to use for new connections.
     pub(super) fn current(&self) -> watch::Receiver<Arc<ServerConfig>> {
         self.current.subscribe()
     }
 
-    /// Polls the files and reloads them when they change. If new files have errors, it logs them
-    /// and keeps the old certificate.
+    /// Polls the files and reloads them when they change. If they are invalid, logs the error and
+    /// keeps the old certificate.
     pub(super) async fn watch(mut self) {
         let mut last_error = String::new();
         loop {
             sleep(POLL_INTERVAL).await;
             let options = self.options.clone();
             let clients = self.clients.clone();
-            // A blocked disk must not delay health checks.
+            // A stalled disk must not delay health checks.
             let hashed = spawn_blocking(move || hash_files(&options, clients.as_ref())).await;
             let Some(files_hash) = hashed
                 .ok()
@@ -93,8 +93,8 @@ impl AdminCertificate {
                 }
                 Err(error) => {
                     let error = ErrorChain(&error).to_string();
-                    // Invalid files are retried at each poll, because they may become valid without
-                    // a change.
+                    // Invalid files are retried on every poll, as they can become valid without
+                    // changing, so only log an error when it is new.
                     if error != last_error {
                         tracing::error!(%error, "failed to reload the management port certificate; \
                             keeping the current one");
@@ -106,14 +106,15 @@ impl AdminCertificate {
     }
 }
 
-/// Returns the names that clients may use for the server. Some clients know only the common name.
+/// Returns the names that clients may use to reach the server. The common name is included because
+/// some clients rely on it.
 fn host_names(info: CertificateInfo) -> Vec<String> {
     let mut names = info.hosts;
     names.extend(info.common_name);
     names
 }
 
-/// Returns settings for HTTP over TLS 1.3, without resumption.
+/// Builds a TLS 1.3 configuration for HTTPS, with session resumption disabled.
 fn build_server_config(
     trust: &TlsContext,
     clients: Option<&ClientCertConfig>,
@@ -123,12 +124,12 @@ fn build_server_config(
     Ok(trust.https_server_config(b"http/1.1", verifier.transpose()?))
 }
 
-/// Returns a hash of the files, which shows changes.
+/// Hashes the files' contents to detect changes.
 fn hash_files(options: &TlsConfig, clients: Option<&ClientCertConfig>) -> [u8; 32] {
     watched_files(options, clients).contents_sha256()
 }
 
-/// Returns the files of the certificate together with the CAs of the clients.
+/// Returns the files to watch, which include the client CA file.
 fn watched_files(options: &TlsConfig, clients: Option<&ClientCertConfig>) -> TlsConfig {
     TlsConfig {
         trusted_certificates: clients.map(|clients| clients.authorities.clone()),

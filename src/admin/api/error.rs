@@ -1,4 +1,4 @@
-//! [`ApiError`]: the response to a failed request.
+//! Error responses for the admin API.
 
 use std::error::Error;
 
@@ -9,8 +9,8 @@ use axum::response::{IntoResponse, Response};
 use crate::responses::ErrorView;
 use phalanx_time::ErrorChain;
 
-/// A status and an explanation, as [`ErrorView`]. The OpenAPI document has it as the default
-/// response.
+/// An HTTP status and a message, sent as an [`ErrorView`]. This is the default response in the
+/// OpenAPI document.
 #[derive(Debug)]
 pub(crate) struct ApiError(StatusCode, String);
 
@@ -19,12 +19,11 @@ impl ApiError {
         Self(status, text.into())
     }
 
-    /// Creates a response with status 404.
     pub(super) fn not_found(error: &dyn Error) -> Self {
         Self::new(StatusCode::NOT_FOUND, ErrorChain(error).to_string())
     }
 
-    /// Creates a response with status 409, for a request that the node's state does not allow.
+    /// Creates a 409 response, for requests that aren't valid in the node's current state.
     pub(super) fn conflict(error: &dyn Error) -> Self {
         Self::new(StatusCode::CONFLICT, ErrorChain(error).to_string())
     }

@@ -1,4 +1,4 @@
-//! New events as server-sent events, and the last events.
+//! Handlers for recent events and for the live stream of server-sent events.
 //!
 //! ```text
 //! event: snapshot    id: 1700000000000-17    data: {"id": …, "members": […]}    at first, and after `lagged`
@@ -6,8 +6,9 @@
 //! event: lagged                              data: {"count": 3}
 //! ```
 //!
-//! A client that sends the id of its last event, as `Last-Event-ID` or `after`, gets the later
-//! events without a snapshot, if the node still has them. A stream ends when the node ends.
+//! To resume a stream, a client passes the last id it saw as `Last-Event-ID` or `after`. If the
+//! later events are still buffered, it receives them without a snapshot. Streams close when the
+//! node stops.
 
 use std::collections::VecDeque;
 use std::convert::Infallible;
@@ -29,15 +30,15 @@ use crate::context::AdminState;
 use crate::event_log::EventBacklog;
 use crate::responses::{LaggedView, RecentEventsView};
 
-/// The interval at which an idle stream sends a comment.
+/// How often an idle stream sends a keep-alive comment.
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(15);
 
-/// The position at which a stream resumes. If it cannot be parsed, the stream starts with a
+/// Query parameters for resuming a stream. If they can't be parsed, the stream starts with a
 /// snapshot.
 #[derive(Debug, Default, Deserialize)]
 pub(super) struct EventResumeParams {
-    /// The id of the last event that the client has. The header `Last-Event-ID`, which browsers
-    /// send, overrides it.
+    /// The id of the last event the client received. The `Last-Event-ID` header, which browsers
+    /// send, takes precedence.
     after: Option<String>,
 }
 
@@ -84,22 +85,21 @@ pub(super) async fn stream(
     Ok(SseResponse(cursor))
 }
 
-/// An open event stream.
 #[derive(Debug)]
 pub(super) struct SseResponse(EventCursor);
 
-/// The position of one client in the event stream.
+/// A client's position in the event stream.
 #[derive(Debug)]
 struct EventCursor {
     context: Arc<AdminState>,
-    /// The sequence number of the last event that was sent.
+    /// The sequence number of the last event sent.
     last_seq: u64,
     pending: VecDeque<Event>,
     _permit: OwnedSemaphorePermit,
 }
 
 impl EventCursor {
-    /// Returns the next event, or `None` after the node has ended and everything was sent.
+    /// Returns the next event, or `None` once the node has stopped and every event has been sent.
     async fn next(&mut self) -> Option<Event> {
         loop {
             if let Some(event) = self.pending.pop_front() {

@@ -1,4 +1,4 @@
-//! Members, connections between them, and refusals.
+//! Handlers for members, their connections and refusals.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -38,10 +38,8 @@ fn quorum(admin: &AdminHandle<'_>) -> Option<QuorumView> {
     Some(QuorumView::new(admin.quorum_count()?, admin.live_voters()))
 }
 
-/// The parameters of a path with a member.
 #[derive(Deserialize)]
 pub(super) struct MemberPathParams {
-    /// A member id.
     id: String,
 }
 
@@ -67,7 +65,7 @@ pub(super) async fn topology(State(context): State<Arc<AdminState>>) -> Json<Top
         to.push(connection.into());
     }
     let members = node.members();
-    // The first one is the node itself.
+    // Skip the local node, which is always listed first.
     let live = members
         .iter()
         .skip(1)

@@ -1,4 +1,4 @@
-//! Metadata of all members, and changes to the node's own.
+//! Handlers for reading every member's metadata and changing the local node's.
 
 use std::sync::Arc;
 
@@ -14,10 +14,9 @@ use crate::context::AdminState;
 use crate::responses::MetadataView;
 use phalanx_gossip::member::MetadataError;
 
-/// The parameters of a path with a key.
 #[derive(Deserialize)]
 pub(super) struct KeyPathParams {
-    /// A key of 1 to 128 bytes.
+    /// A metadata key of 1 to 128 bytes.
     key: String,
 }
 
@@ -53,7 +52,7 @@ pub(super) async fn remove(
     local_metadata(&context, context.node.remove_metadata(&key).await)
 }
 
-/// Returns the node's own metadata after a change.
+/// Responds to a change with the node's updated metadata, or with the error.
 fn local_metadata(
     context: &AdminState,
     changed: Result<u64, MetadataError>,

@@ -15,7 +15,7 @@ use crate::metrics;
 use crate::responses::SettingView;
 use phalanx_node::AdminHandle;
 
-/// The time within which the event loop of a healthy node responds.
+/// How long the event loop has to respond before the node is considered unhealthy.
 const HEALTH_TIMEOUT: Duration = Duration::from_secs(3);
 
 pub(super) async fn alive(State(context): State<Arc<AdminState>>) -> StatusCode {
@@ -26,8 +26,8 @@ pub(super) async fn alive(State(context): State<Arc<AdminState>>) -> StatusCode 
     }
 }
 
-/// Fails if a restart can help, because the event loop is blocked or the certificate has expired.
-/// A partition alone never makes it fail.
+/// Fails only for problems that a restart could fix, namely a blocked event loop or an expired
+/// certificate. A partition alone never fails this check.
 pub(super) async fn healthy(State(context): State<Arc<AdminState>>) -> StatusCode {
     let is_running = timeout(HEALTH_TIMEOUT, context.node.health_check()).await == Ok(true);
     if is_running && !AdminHandle::new(&context.node).is_certificate_expired() {
@@ -46,7 +46,7 @@ pub(super) async fn ready(State(context): State<Arc<AdminState>>) -> StatusCode 
     }
 }
 
-/// Returns whether a future already has its value.
+/// Returns whether a future is immediately ready.
 async fn is_done(future: impl Future) -> bool {
     timeout(Duration::ZERO, future).await.is_ok()
 }
@@ -56,7 +56,8 @@ pub(super) async fn config(State(context): State<Arc<AdminState>>) -> Json<Vec<S
     Json(settings.entries().map(SettingView::from).collect())
 }
 
-/// Starts the leave. It does not wait for completion, because the process may exit with the node.
+/// Starts leaving the cluster. Responds without waiting, because the process may exit as soon as
+/// the node stops.
 pub(super) async fn leave(State(context): State<Arc<AdminState>>) -> StatusCode {
     let node = context.node.clone();
     tokio::spawn(async move { node.leave(LEAVE_TIMEOUT).await });

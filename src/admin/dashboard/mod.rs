@@ -1,8 +1,8 @@
-//! The dashboard: one page with its style and script, which sends requests only to this server.
+//! Serves the dashboard, a single self-contained page that only talks to this server.
 //!
-//! Everybody may load the page, because it has no data. Its requests need the token, if there is
-//! one. Data from other nodes becomes text, never markup. The content security policy forbids the
-//! browser to run or load anything else.
+//! The page contains no data, so anyone may load it, but its API requests need the token if one is
+//! configured. Data from other nodes is always inserted as text rather than markup, and the content
+//! security policy stops the browser from loading or running anything else.
 
 use std::sync::LazyLock;
 
@@ -38,7 +38,6 @@ static CSP_HEADER: LazyLock<HeaderValue> = LazyLock::new(|| {
     policy.parse().expect("the policy should be ASCII")
 });
 
-/// Responds with the HTML of the dashboard.
 pub(super) async fn page() -> Response {
     let headers = [
         (
@@ -51,7 +50,7 @@ pub(super) async fn page() -> Response {
     (headers, ASSEMBLED_PAGE.as_str()).into_response()
 }
 
-/// Returns the hash by which the policy allows a script or a style.
+/// Hashes an inline script or style for the content security policy.
 fn hash(text: &str) -> String {
     Base64::encode_string(digest(&SHA256, text.as_bytes()).as_ref())
 }
@@ -71,7 +70,7 @@ mod tests {
             assert_eq!(inside, part);
             assert!(!rest.contains(open));
         }
-        // The name of the SVG language is not an address.
+        // The SVG namespace looks like a URL but is never fetched.
         let addresses = ASSEMBLED_PAGE.replace("http://www.w3.org/2000/svg", "");
         for outside in ["http:", "https:", "//www", "src=", "@import", "url(http"] {
             assert!(!addresses.contains(outside), "{outside}");

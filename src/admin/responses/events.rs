@@ -1,4 +1,4 @@
-//! Events.
+//! Response bodies for events.
 
 use std::net::SocketAddr;
 
@@ -81,7 +81,7 @@ pub struct EventView {
 }
 
 impl EventView {
-    /// Returns whether it is a refusal, which unauthenticated peers can cause.
+    /// Returns whether this event is a refusal, which unauthenticated peers can trigger.
     pub(crate) fn is_refusal(&self) -> bool {
         ["JoinRefused", "Refused"].contains(&self.kind.as_str())
     }

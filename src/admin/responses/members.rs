@@ -1,4 +1,4 @@
-//! Members, and the connections between them.
+//! Response bodies for members and their connections.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -178,7 +178,8 @@ pub struct TlsParametersView {
 impl MemberView {
     pub(crate) fn new(member: &Member, is_self: bool) -> Self {
         let record = member.record();
-        // The node itself is alive since its generation began, whichever records it has issued.
+        // The local node has been alive since its generation began, even if it has published newer
+        // records since.
         let since = match member.state() {
             MemberState::Alive if is_self => member
                 .since()
@@ -203,7 +204,7 @@ impl MemberView {
         }
     }
 
-    /// Returns the node itself, then the other members by id.
+    /// Converts a member list whose first entry is the local node.
     pub(crate) fn all(members: &[Member]) -> Vec<Self> {
         let view = |(index, member)| Self::new(member, index == 0);
         members.iter().enumerate().map(view).collect()
@@ -211,9 +212,10 @@ impl MemberView {
 }
 
 impl QuorumView {
-    /// The count is from the last probe, and voters may have died since. They are left out, so that
-    /// the count agrees with the members beside it. If the majority depends on them, only the next
-    /// probe can tell the status.
+    /// Adjusts the count from the last probe round to exclude voters that have since died, so that
+    /// it agrees with the member list shown alongside it.
+    ///
+    /// If the majority depended on those voters, the status is unknown until the next round.
     pub(crate) fn new(count: QuorumCount, live_voters: usize) -> Self {
         let responding = count.responding.min(live_voters);
         let status = match count.status {
@@ -229,7 +231,7 @@ impl QuorumView {
 }
 
 impl fmt::Display for QuorumView {
-    /// Prints text like `in the majority: 3 of 3 voters responding`.
+    /// Formats the status, for example as `in the majority: 3 of 3 voters responding`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self {
             responding, voters, ..
@@ -256,7 +258,8 @@ impl From<ClusterInfo> for ClusterView {
 }
 
 impl fmt::Display for ClusterView {
-    /// Prints text like `zeebe-cluster, formed 2026-12-18 15:38:14Z (origin id 3f9c02a1)`.
+    /// Formats the cluster, for example as `zeebe-cluster, formed 2026-12-18 15:38:14Z (origin id
+    /// 3f9c02a1)`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match (&self.origin, &self.formed) {
             (Some(origin), Some(formed)) => {

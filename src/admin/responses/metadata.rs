@@ -1,4 +1,4 @@
-//! The metadata of members.
+//! Response bodies for member metadata.
 
 use std::collections::BTreeMap;
 

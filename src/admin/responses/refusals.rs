@@ -1,4 +1,4 @@
-//! Refusals, and members that are not trusted.
+//! Response bodies for refusals and untrusted members.
 
 use std::net::SocketAddr;
 

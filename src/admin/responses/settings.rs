@@ -1,4 +1,4 @@
-//! The settings.
+//! Response bodies for settings.
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -32,7 +32,7 @@ pub struct SettingSourceView {
 }
 
 impl From<SettingEntry> for SettingView {
-    /// Converts a setting into the form that `phalanx config show` prints.
+    /// Converts a setting using the same JSON format as `phalanx config show`.
     fn from(entry: SettingEntry) -> Self {
         let entry = serde_json::to_value(entry).expect("a setting should serialize");
         serde_json::from_value(entry).expect("both types should have the same fields")
