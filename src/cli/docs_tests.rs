@@ -1,4 +1,4 @@
-//! Compares the pages on the command line and on refusals with the code.
+//! Checks that the reference pages for the command line and refusal codes match the code.
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -64,7 +64,7 @@ fn refusal_reference_lists_every_code() {
     );
 }
 
-/// Counts the commands that have each option.
+/// Counts how many commands use each option.
 fn count_options(command: &clap::Command, uses: &mut BTreeMap<String, usize>) {
     let options = arguments(command).filter(|argument| !argument.is_positional());
     for option in options.map(line) {
@@ -81,7 +81,7 @@ fn arguments(command: &clap::Command) -> impl Iterator<Item = &Arg> {
         .filter(|argument| !["help", "version"].contains(&argument.get_id().as_str()))
 }
 
-/// Adds a section for a command, and one for each of its subcommands.
+/// Appends a section for a command and each of its subcommands.
 fn describe(command: &mut clap::Command, common: &BTreeMap<String, usize>, text: &mut String) {
     let name = command.get_bin_name().unwrap();
     let about = command
@@ -114,7 +114,7 @@ fn describe(command: &mut clap::Command, common: &BTreeMap<String, usize>, text:
     describe_all(command, common, text);
 }
 
-/// Adds a section for each subcommand, but not for `help`, which repeats the others.
+/// Appends a section for each subcommand except the redundant `help`.
 fn describe_all(command: &mut clap::Command, common: &BTreeMap<String, usize>, text: &mut String) {
     let subcommands = command.get_subcommands_mut();
     for command in subcommands.filter(|subcommands| subcommands.get_name() != "help") {
@@ -122,7 +122,7 @@ fn describe_all(command: &mut clap::Command, common: &BTreeMap<String, usize>, t
     }
 }
 
-/// Returns the line of an argument.
+/// Formats an argument as a Markdown list item.
 fn line(argument: &Arg) -> String {
     let takes_value = argument.get_action().takes_values();
     let mut meaning = argument.get_help().unwrap().to_string();

@@ -1,10 +1,10 @@
-//! The layout of `phalanx --help`. clap has no groups of commands, so a template lists them.
+//! Lays out `phalanx --help`. clap can't group subcommands, so a custom template does it.
 
 use clap::{Command, Subcommand};
 
 use crate::CliCommand;
 
-/// The commands that have a line of their own, by the task that they serve.
+/// The commands that get their own line in the help, grouped by task.
 const GROUPS: [(&str, &[&str]); 4] = [
     ("Run nodes", &["local", "broker", "gateway"]),
     (
@@ -15,7 +15,8 @@ const GROUPS: [(&str, &[&str]); 4] = [
     ("Prepare and test", &["config", "certs", "simulate"]),
 ];
 
-/// Returns clap's template for the help. Commands that are in no group and not hidden share a line.
+/// Builds the help template. Visible commands that aren't in a group are listed together on one
+/// line.
 pub(crate) fn template() -> String {
     let all = CliCommand::augment_subcommands(Command::new("phalanx"));
     let mut text = "{about-with-newline}\n{usage-heading} {usage}\n".to_owned();

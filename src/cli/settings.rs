@@ -1,11 +1,11 @@
-//! [`SettingArgs`]: the configuration file, and the flags that override settings.
+//! Command-line flags for choosing a configuration file and overriding settings.
 
 use std::path::PathBuf;
 
 use phalanx_config::{ConfigError, FlagValue, LoadedConfig};
 use phalanx_gossip::member::Role;
 
-/// The sources of a node's settings besides the environment.
+/// Options for commands that load a node's configuration.
 #[derive(Clone, Debug, Default, PartialEq, Eq, clap::Args)]
 pub(crate) struct SettingArgs {
     /// Configuration file, overridden by environment variables, then by flags.
@@ -29,7 +29,7 @@ pub(crate) struct SettingArgs {
 }
 
 impl SettingArgs {
-    /// Reads the settings from the file, the environment and the flags.
+    /// Loads the settings from the file, the environment and these flags.
     pub(crate) fn load(&self, role: Role) -> Result<LoadedConfig, ConfigError> {
         let environment = phalanx_config::environment();
         phalanx_config::load_with_flags(
@@ -40,7 +40,7 @@ impl SettingArgs {
         )
     }
 
-    /// Returns the settings that the flags stand for.
+    /// Translates the flags into settings.
     pub(crate) fn flags(&self, role: Role) -> Vec<FlagValue> {
         let cluster = format!("zeebe.{role}.cluster");
         let (id, network) = match role {
@@ -49,8 +49,8 @@ impl SettingArgs {
         };
         let (host, port) = split_address(self.bind.as_deref());
         let (advertised_host, advertised_port) = split_address(self.advertise.as_deref());
-        // A broker's `internalApi.host` also overrides `network.advertisedHost`. So the flag resets
-        // it, and sets `network.host`.
+        // A broker's `internalApi.host` would also override `network.advertisedHost`, so `--bind`
+        // clears it and sets `network.host` instead.
         let (host_prefix, reset) = match role {
             Role::Broker => ("zeebe.broker.network", host.and(Some(""))),
             Role::Gateway => (network, None),
@@ -90,8 +90,8 @@ impl SettingArgs {
     }
 }
 
-/// Refuses an empty value, which mostly comes from a missing shell variable. It would select the
-/// default, such as the id 0 or all addresses, even if the file has a value.
+/// Rejects an empty value, which usually comes from an unset shell variable. It would otherwise
+/// override the file with a default, such as id 0 or listening on all addresses.
 fn not_empty(text: &str) -> Result<String, &'static str> {
     if text.trim().is_empty() {
         return Err("the value is empty; provide one or omit the flag");
@@ -114,7 +114,8 @@ pub(crate) fn with_default_host(address: &str) -> String {
     }
 }
 
-/// Splits an address into host and port. Each of them may be missing. The settings validate them.
+/// Splits an address into its host and port, either of which may be missing. Both are validated
+/// later, as settings.
 fn split_address(address: Option<&str>) -> (Option<&str>, Option<&str>) {
     match address.and_then(|address| address.rsplit_once(':')) {
         Some(("", port)) => (None, Some(port)),

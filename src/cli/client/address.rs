@@ -1,4 +1,4 @@
-//! Parses the URL of a management port, and encodes path segments.
+//! Parses management port URLs and encodes path segments.
 
 use hyper::Uri;
 use hyper::http::uri::Scheme;
@@ -23,7 +23,7 @@ pub(crate) fn parse_admin_url(text: &str) -> Result<Uri, String> {
     let uri: Uri = url.parse().map_err(|error| format!("{error}; {form}"))?;
     let is_known = uri.scheme() == Some(&Scheme::HTTP) || uri.scheme() == Some(&Scheme::HTTPS);
     let is_root = matches!(uri.path(), "" | "/") && uri.query().is_none();
-    // The parser accepts a port that is not a number, but `port_u16` does not.
+    // `Uri` accepts non-numeric ports, so check with `port_u16`.
     let has_host = uri.authority().is_some_and(|authority| {
         let has_port = authority.port_u16().is_some() || authority.as_str() == authority.host();
         has_port && !authority.host().is_empty()
@@ -35,14 +35,14 @@ pub(crate) fn parse_admin_url(text: &str) -> Result<Uri, String> {
     }
 }
 
-/// The bytes that are encoded: all but the unreserved characters of RFC 3986 §2.3.
+/// Everything except the unreserved characters from RFC 3986 §2.3.
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC
     .remove(b'-')
     .remove(b'.')
     .remove(b'_')
     .remove(b'~');
 
-/// Percent-encodes a text as one segment of a URL path.
+/// Percent-encodes a string for use as a single URL path segment.
 pub(crate) fn percent_encode(id: &str) -> String {
     utf8_percent_encode(id, ESCAPED).to_string()
 }

@@ -1,4 +1,4 @@
-//! Connects to a management port, which may require a token.
+//! Connects to a management port and loads the token for it.
 
 use std::env;
 use std::net::SocketAddr;
@@ -35,8 +35,10 @@ pub(super) struct Endpoint<'a> {
     addrs: Vec<SocketAddr>,
 }
 
-/// Resolves a management port. Call this before starting a request's timeout, which would otherwise
-/// expire while the system resolver is still waiting to try its next name server.
+/// Resolves a management port's host name.
+///
+/// Call this before starting a request's timeout, which could otherwise expire before the system
+/// resolver tries its next name server.
 pub(super) async fn resolve(base: &Uri) -> Result<Endpoint<'_>, ClientError> {
     let host = base.host().unwrap_or_default().trim_matches(['[', ']']);
     let is_https = base.scheme() == Some(&Scheme::HTTPS);
@@ -54,7 +56,7 @@ pub(super) async fn resolve(base: &Uri) -> Result<Endpoint<'_>, ClientError> {
     Ok(Endpoint { base, host, addrs })
 }
 
-/// Connects to a management port, with TLS if its address begins with `https`.
+/// Connects to a management port, using TLS for `https` URLs.
 pub(super) async fn open(
     endpoint: &Endpoint<'_>,
 ) -> Result<SendRequest<Full<Bytes>>, ClientErrorKind> {
@@ -92,7 +94,8 @@ async fn http_handshake(
     Ok(sender)
 }
 
-/// Returns the header with the token and the variable of the token, if one is set.
+/// Returns the `Authorization` header for the configured token, if any, and the name of the
+/// variable it came from.
 pub(super) fn token() -> Result<Option<(&'static str, HeaderValue)>, ClientErrorKind> {
     let (variable, text) = match (env::var(TOKEN_VAR), env::var_os(TOKEN_FILE_VAR)) {
         (Ok(token), _) => (TOKEN_VAR, token),
@@ -118,7 +121,8 @@ pub(super) fn token() -> Result<Option<(&'static str, HeaderValue)>, ClientError
     Ok(Some((variable, header)))
 }
 
-/// Trusts the CA in the file that the variable names, or else the CAs of the system.
+/// Builds a client configuration that trusts the CAs in `PHALANX_ADMIN_CA`, or the system CAs if
+/// that is unset.
 fn tls_config() -> Result<Arc<ClientConfig>, ClientErrorKind> {
     let certificates = match env::var_os(CA_VAR) {
         Some(file) => read_certificates(file.as_ref()).map_err(|error| {

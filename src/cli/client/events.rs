@@ -1,4 +1,4 @@
-//! [`SseClient`]: reads the events of a node, and reconnects if the connection breaks.
+//! Follows a node's event stream, reconnecting whenever the connection drops.
 
 use std::time::Duration;
 
@@ -12,12 +12,12 @@ use super::{ClientError, REQUEST_TIMEOUT, RESPONSE_LEN_MAX, resolve, send, with_
 use crate::term::escape;
 use crate::term::output::OutputFormat;
 
-/// The delay before reconnecting.
 const RECONNECT_DELAY: Duration = Duration::from_secs(1);
-/// The idle timeout. The server sends heartbeats at a shorter interval.
+/// How long the stream may stay silent before we reconnect. The server sends heartbeats more often
+/// than this.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(45);
 
-/// The position of one client in the event stream.
+/// An event stream client that resumes where it left off.
 #[derive(Debug)]
 pub(crate) struct SseClient<'a> {
     base: &'a Uri,
@@ -27,11 +27,11 @@ pub(crate) struct SseClient<'a> {
 }
 
 impl<'a> SseClient<'a> {
-    /// Begins to read messages for printing in `format`.
+    /// Opens the stream. Messages will be escaped as needed for printing in `format`.
     ///
     /// # Errors
     ///
-    /// [`ClientError`] if the node does not respond at once.
+    /// Returns [`ClientError`] if the initial connection fails, as it isn't retried.
     pub(crate) async fn open(base: &'a Uri, format: OutputFormat) -> Result<Self, ClientError> {
         let mut client = Self {
             base,
@@ -43,8 +43,7 @@ impl<'a> SseClient<'a> {
         Ok(client)
     }
 
-    /// Returns the next message. If the connection breaks, it reconnects and resumes after the last
-    /// message.
+    /// Returns the next message, reconnecting and resuming the stream if necessary.
     pub(crate) async fn next(&mut self) -> SseMessage {
         loop {
             if let Some(mut message) = self.parser.messages.pop_front() {

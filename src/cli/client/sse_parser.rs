@@ -1,37 +1,35 @@
-//! [`SseParser`]: reads the messages of an event stream (HTML standard, section 9.2) from chunks of
-//! any length.
+//! An incremental parser for server-sent events (HTML standard, section 9.2).
 //!
-//! The fuzz target `event_stream` compiles this file too, so it imports nothing of this package.
+//! The `event_stream` fuzz target also compiles this file, so it must not import anything from this
+//! crate.
 
 use std::collections::VecDeque;
 
 use serde_json::Value;
 
-/// One message of the stream.
 #[derive(Debug, PartialEq)]
 pub(crate) struct SseMessage {
     /// `snapshot`, `event` or `lagged`.
     pub(crate) event: String,
-    /// Its data.
     pub(crate) data: Value,
 }
 
-/// Reads messages from the bytes of a stream.
+/// Parses messages from a stream that arrives in chunks of any size.
 #[derive(Debug, Default)]
 pub(crate) struct SseParser {
-    /// The beginning of an incomplete message.
+    /// The bytes received so far for the next message.
     partial: Vec<u8>,
-    /// The id of the last message that had one.
+    /// The most recent message id, used to resume the stream.
     pub(crate) last_id: Option<String>,
-    /// The complete messages, in order.
+    /// Parsed messages waiting to be consumed.
     pub(crate) messages: VecDeque<SseMessage>,
 }
 
 impl SseParser {
-    /// Reads the next bytes of the stream.
+    /// Parses the next chunk of the stream.
     pub(crate) fn feed(&mut self, bytes: &[u8]) {
-        // The end of a message may begin with the last byte of the previous chunk. The bytes before
-        // that one were searched already.
+        // The buffer has already been searched, but back up one byte in case the terminator spans
+        // two chunks.
         let mut searched = self.partial.len().saturating_sub(1);
         let mut begin = 0;
         self.partial.extend_from_slice(bytes);
@@ -44,12 +42,11 @@ impl SseParser {
         self.partial.drain(..begin);
     }
 
-    /// Drops the incomplete message, because its stream has ended.
+    /// Discards any incomplete message, for use after the connection drops.
     pub(crate) fn discard_partial(&mut self) {
         self.partial = Vec::new();
     }
 
-    /// Returns the number of bytes of the incomplete message.
     pub(crate) const fn partial_len(&self) -> usize {
         self.partial.len()
     }
@@ -62,7 +59,7 @@ impl SseParser {
                 Some(("event", value)) => event = value.to_owned(),
                 Some(("id", value)) => self.last_id = Some(value.to_owned()),
                 Some(("data", value)) => data += value,
-                // A comment, which keeps the connection alive.
+                // A keep-alive comment.
                 _ => {}
             }
         }
@@ -72,7 +69,7 @@ impl SseParser {
     }
 }
 
-/// The end of a message.
+/// The blank line that terminates a message.
 const END: &[u8] = b"\n\n";
 
 fn find_end(bytes: &[u8]) -> Option<usize> {

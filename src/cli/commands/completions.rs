@@ -1,4 +1,4 @@
-//! `phalanx completions`: generates a completion script for a shell.
+//! `phalanx completions` generates shell completion scripts.
 
 use clap::CommandFactory;
 use clap_complete::Shell;
@@ -6,14 +6,12 @@ use clap_complete::Shell;
 use crate::term::output::print;
 use crate::{Cli, ExitStatus};
 
-/// Arguments of `phalanx completions`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct CompletionsArgs {
     /// Target shell.
     shell: Shell,
 }
 
-/// Runs `phalanx completions`.
 pub(crate) fn run(args: &CompletionsArgs) -> ExitStatus {
     let mut script = Vec::new();
     clap_complete::generate(args.shell, &mut Cli::command(), "phalanx", &mut script);

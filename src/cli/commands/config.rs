@@ -1,4 +1,4 @@
-//! `phalanx config`: shows and checks settings, and lists all variables.
+//! `phalanx config` shows and validates settings, and lists the supported environment variables.
 
 use std::net::ToSocketAddrs;
 
@@ -19,7 +19,6 @@ use phalanx_config::schema::{self, SettingKey};
 use phalanx_config::{ConfigError, Diagnostic, DisplayValue, LoadedConfig, Setting, SettingEntry};
 use phalanx_gossip::member::Role;
 
-/// Arguments of `phalanx config`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct ConfigArgs {
     #[command(subcommand)]
@@ -57,7 +56,6 @@ struct ConfigInputArgs {
     format: OutputFormat,
 }
 
-/// Arguments of `phalanx config check`.
 #[derive(Debug, clap::Args)]
 struct ConfigCheckArgs {
     #[command(flatten)]
@@ -67,7 +65,6 @@ struct ConfigCheckArgs {
     settings_only: bool,
 }
 
-/// A section of the configuration.
 #[derive(Clone, Copy, Debug, ValueEnum)]
 pub(crate) enum ConfigSection {
     /// `zeebe.broker`
@@ -84,7 +81,7 @@ struct ConfigCheckReport {
     warnings: Vec<String>,
 }
 
-/// One element of `env --format json`.
+/// One entry in the output of `env --format json`.
 #[derive(Serialize)]
 struct EnvVarInfo {
     variable: &'static str,
@@ -95,7 +92,6 @@ struct EnvVarInfo {
     meaning: &'static str,
 }
 
-/// Runs `phalanx config`.
 pub(crate) fn run(args: ConfigArgs) -> ExitStatus {
     match args.action {
         ConfigCommand::Show(input) => show(&input),
@@ -120,7 +116,6 @@ fn show(input: &ConfigInputArgs) -> ExitStatus {
     }
 }
 
-/// Runs `phalanx config check`.
 fn check(
     ConfigCheckArgs {
         input,
@@ -154,8 +149,10 @@ fn check(
     }
 }
 
-/// Returns the errors and the warnings for valid settings. Unless `settings_only` is true, it runs
-/// the code of a start and collects its log, so that it misses no warning of a start.
+/// Looks for further errors and warnings in settings that loaded successfully.
+///
+/// Unless `settings_only` is set, this runs the real startup checks and captures their log output,
+/// so it reports the same warnings as starting the node would.
 fn findings(
     role: Role,
     mut loaded: LoadedConfig,
@@ -170,7 +167,7 @@ fn findings(
         loaded.warnings.extend(unresolved_advertised_host(&loaded));
         errors = block_on(start_errors(role, &loaded));
     }
-    // An error names only the first file that is missing.
+    // Startup stops at the first missing file, so warn about any others.
     let is_reported = |key: &SettingKey| errors.iter().any(|it| it.to_string().contains(&key.path));
     let mut missing = loaded.missing_files();
     missing.retain(|file| !file.setting.is_some_and(is_reported));
@@ -188,7 +185,7 @@ fn lines(diagnostics: &[Diagnostic]) -> Vec<String> {
     diagnostics.iter().map(Diagnostic::to_string).collect()
 }
 
-/// Returns the errors with which the log, the node and its management port would fail to start.
+/// Returns the errors that would prevent the logger, the node or its management port from starting.
 async fn start_errors(role: Role, loaded: &LoadedConfig) -> Vec<ErrorReport> {
     let mut errors = Vec::from_iter(log::filter(None).err().map(ErrorReport::from));
     if let Err(error) = loaded.node.check().await {
@@ -202,13 +199,13 @@ async fn start_errors(role: Role, loaded: &LoadedConfig) -> Vec<ErrorReport> {
     errors
 }
 
-/// Returns a warning if the advertised host has no address. This isn't an error, since the node
+/// Returns a warning if the advertised host doesn't resolve. This isn't an error, since the node
 /// starts anyway and switches to the name once it resolves.
 fn unresolved_advertised_host(loaded: &LoadedConfig) -> Option<Diagnostic> {
     let host = loaded.node.advertised_host.as_deref()?;
     let error = (host, 0).to_socket_addrs().err()?;
     let is_host = |it: &&Setting| it.key.path.ends_with(".advertisedHost") && it.is_set();
-    // The later setting is the more specific one, which overrides the other.
+    // Take the last match, which is the more specific setting and takes precedence.
     let setting = loaded.settings.iter().filter(is_host).last()?;
     Some(Diagnostic {
         source: setting.source.clone(),

@@ -1,4 +1,4 @@
-//! `phalanx events`: shows the events of a node.
+//! `phalanx events` shows a node's recent events, or follows new ones.
 
 use std::io::{self, Write};
 
@@ -8,7 +8,6 @@ use crate::term::exit::ExitStatus;
 use crate::term::output::{OutputFormat, print_result, stdout_closed};
 use phalanx_admin::{EventView, RecentEventsView, SnapshotView};
 
-/// Arguments of `phalanx events`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct EventsArgs {
     #[command(flatten)]
@@ -18,7 +17,6 @@ pub(crate) struct EventsArgs {
     follow: bool,
 }
 
-/// Runs `phalanx events`.
 pub(crate) fn run(args: &EventsArgs) -> ExitStatus {
     client::run(print_events(args))
 }

@@ -1,4 +1,4 @@
-//! `phalanx forget`: removes a dead member from all nodes.
+//! `phalanx forget` removes a dead member from every node's view.
 
 use hyper::Method;
 use serde_json::json;
@@ -8,7 +8,6 @@ use crate::term::exit::ExitStatus;
 use crate::term::output::print_result;
 use phalanx_gossip::member::MemberId;
 
-/// Arguments of `phalanx forget`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct ForgetArgs {
     /// Member id.
@@ -18,7 +17,6 @@ pub(crate) struct ForgetArgs {
     target: ClientArgs,
 }
 
-/// Runs `phalanx forget`.
 pub(crate) fn run(ForgetArgs { id, target }: &ForgetArgs) -> ExitStatus {
     client::run(async {
         let path = format!("/members/{}/forget", percent_encode(id.as_str()));
@@ -29,7 +27,6 @@ pub(crate) fn run(ForgetArgs { id, target }: &ForgetArgs) -> ExitStatus {
     })
 }
 
-/// Reads a member id from the command line.
 pub(crate) fn parse_member_id(text: &str) -> Result<MemberId, String> {
     MemberId::new(text).map_err(|error| error.to_string())
 }

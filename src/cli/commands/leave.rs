@@ -1,4 +1,4 @@
-//! `phalanx leave`: makes a running node leave its cluster and exit.
+//! `phalanx leave` tells a running node to leave its cluster and exit.
 
 use std::time::Duration;
 
@@ -10,12 +10,11 @@ use crate::client::{self, ClientArgs};
 use crate::term::exit::ExitStatus;
 use crate::term::output::print_result;
 
-/// The timeout for the node to leave and exit.
+/// How long to wait for the node to leave and exit.
 const STOP_TIMEOUT: Duration = Duration::from_secs(20);
-/// The interval between two checks whether the node still runs.
+/// How often to check whether the node is still running.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
-/// Runs `phalanx leave`.
 pub(crate) fn run(target: &ClientArgs) -> ExitStatus {
     client::run(async {
         client::probe(&target.admin, Method::POST, "/leave").await?;

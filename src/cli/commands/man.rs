@@ -1,4 +1,4 @@
-//! `phalanx man`: generates manual pages.
+//! `phalanx man` generates man pages.
 
 use std::fs;
 use std::io;
@@ -10,7 +10,6 @@ use clap_mangen::Man;
 use crate::term::output::print;
 use crate::{Cli, ExitStatus};
 
-/// Arguments of `phalanx man`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct ManArgs {
     /// Write one page per command to this directory.
@@ -18,7 +17,6 @@ pub(crate) struct ManArgs {
     dir: Option<PathBuf>,
 }
 
-/// Runs `phalanx man`.
 pub(crate) fn run(args: &ManArgs) -> ExitStatus {
     match pages(args) {
         Ok(page) => page.map_or(ExitStatus::Success, |page| print(&page)),
@@ -29,7 +27,7 @@ pub(crate) fn run(args: &ManArgs) -> ExitStatus {
     }
 }
 
-/// Writes all pages, or returns the one to print.
+/// Writes all pages to `--dir` if it is set, and otherwise returns the main page for printing.
 fn pages(args: &ManArgs) -> io::Result<Option<String>> {
     if let Some(dir) = &args.dir {
         fs::create_dir_all(dir)?;

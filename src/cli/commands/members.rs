@@ -1,4 +1,4 @@
-//! `phalanx members`: shows the members that a running node sees.
+//! `phalanx members` lists the members in a running node's view.
 
 use std::collections::BTreeMap;
 use std::str::FromStr;
@@ -16,15 +16,13 @@ use phalanx_admin::{MemberView, MetadataView, PeerConnectivityView, TopologyView
 use phalanx_gossip::member::{MemberId, MemberState};
 use phalanx_protocol::membership::QuorumStatus;
 
-/// The interval at which the node is polled.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
-/// The number of polls for which a command waits until a node knows its quorum status. A node
-/// probes the voters about once a second.
+/// How many times to poll while the quorum status is unknown. Nodes probe the voters about once a
+/// second.
 const QUORUM_POLLS: u32 = 10;
-/// The maximum number of characters of a member's metadata in the table.
+/// The maximum width of the metadata column, in characters.
 const METADATA_LEN_MAX: usize = 60;
 
-/// Arguments of `phalanx members`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct MembersArgs {
     /// Wait until a member is alive, suspect, dead, left or unknown (repeatable).
@@ -43,15 +41,14 @@ pub(crate) struct MembersArgs {
     target: ClientArgs,
 }
 
-/// A member, and the state to wait for.
+/// A condition passed to `--until`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct MemberWaitCondition {
     id: MemberId,
-    /// The state, or `None` if the node must not know the member.
+    /// The state to wait for, or `None` to wait until the member is unknown.
     state: Option<MemberState>,
 }
 
-/// Runs `phalanx members`.
 pub(crate) fn run(args: &MembersArgs) -> ExitStatus {
     client::run(async {
         let mut missing = "the node has not responded".to_owned();
@@ -74,14 +71,13 @@ pub(crate) fn run(args: &MembersArgs) -> ExitStatus {
     })
 }
 
-/// The metadata by member id.
 type MetadataByMember = BTreeMap<String, MetadataView>;
 
-/// Prints the members that pass the filters.
+/// Prints the members that match the filters.
 async fn show(args: &MembersArgs) -> Result<ExitStatus, ClientError> {
     let target = &args.target;
     if target.format == OutputFormat::Json {
-        // The members are not decoded, because a newer node may have more fields.
+        // Use untyped JSON to preserve any fields added by a newer node.
         let mut members: Vec<Value> = client::get_for_output(target, "/members").await?;
         let metadata = fetch_metadata(target).await?;
         members.retain_mut(|member| {
@@ -116,7 +112,7 @@ async fn fetch_metadata(target: &ClientArgs) -> Result<MetadataByMember, ClientE
         .collect())
 }
 
-/// Returns the topology. If the node does not know its quorum status yet, this waits for a moment.
+/// Fetches the topology, waiting briefly if the node doesn't know its quorum status yet.
 pub(super) async fn settled_topology(target: &ClientArgs) -> Result<TopologyView, ClientError> {
     for _ in 0..QUORUM_POLLS {
         let topology: TopologyView = client::get_for_output(target, "/topology").await?;
@@ -133,7 +129,7 @@ pub(super) async fn settled_topology(target: &ClientArgs) -> Result<TopologyView
 }
 
 impl MembersArgs {
-    /// Returns whether a member passes the filters.
+    /// Returns whether a member matches the filters.
     fn selects(&self, state: &str, metadata: Option<&MetadataView>) -> bool {
         let has_entry = |(key, value): &(String, String)| {
             metadata.is_some_and(|metadata| metadata.values.get(key) == Some(value))
@@ -156,8 +152,10 @@ fn parse_entry(text: &str) -> Result<(String, String), &'static str> {
     Ok((key.to_owned(), value.to_owned()))
 }
 
-/// Waits until the node is ready and sees all members as wanted. `missing` has the conditions that
-/// are not met yet. A node that does not respond may still be starting, so the request is retried.
+/// Waits until the node is ready and every `--until` condition holds, keeping `missing` updated
+/// with what is still outstanding.
+///
+/// Failed requests are retried, since the node may still be starting.
 async fn wait(args: &MembersArgs, missing: &mut String) -> Result<(), ClientError> {
     let mut progress = ProgressLine::default();
     while !args.until.is_empty() {
@@ -174,7 +172,7 @@ async fn wait(args: &MembersArgs, missing: &mut String) -> Result<(), ClientErro
     Ok(())
 }
 
-/// Returns the conditions that are not met yet.
+/// Describes the unmet conditions, or returns an empty string if there are none.
 async fn unmet(args: &MembersArgs) -> Result<String, ClientError> {
     let seen: Vec<MemberView> = client::get(&args.target.admin, "/members").await?;
     let unmet = args
@@ -184,14 +182,14 @@ async fn unmet(args: &MembersArgs) -> Result<String, ClientError> {
         .collect::<Vec<_>>()
         .join(", ");
     if unmet.is_empty() {
-        // A node is in its own view before it has joined.
+        // Also wait for readiness, since a node lists itself even before it has joined.
         client::probe(&args.target.admin, Method::GET, "/ready").await?;
     }
     Ok(unmet)
 }
 
 impl MemberWaitCondition {
-    /// Returns the wanted and the present state, if they differ.
+    /// Describes the mismatch if the member isn't in the expected state.
     fn unmet(&self, seen: &[MemberView]) -> Option<String> {
         let member = seen.iter().find(|member| member.id == self.id.as_str());
         let state = member.map(|member| member.state);
@@ -208,7 +206,7 @@ impl FromStr for MemberWaitCondition {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        // An id may contain `=`, but a state does not.
+        // Split at the last `=`, since an id may contain one.
         let (id, state) = text.rsplit_once('=').ok_or("expected ID=STATE")?;
         let id = MemberId::new(id).map_err(|error| error.to_string())?;
         let found = parse_state(state).ok();
@@ -219,7 +217,7 @@ impl FromStr for MemberWaitCondition {
     }
 }
 
-/// Returns a line with the quorum status. It is empty if the node tracks no quorum.
+/// Formats the quorum status line, which is empty if the node doesn't track quorum.
 fn quorum_line(topology: &TopologyView) -> String {
     topology
         .quorum
@@ -228,7 +226,7 @@ fn quorum_line(topology: &TopologyView) -> String {
         .collect()
 }
 
-/// Returns a table of all members and their connections to this node.
+/// Formats a table of the members, including this node's probe results for each.
 fn table(topology: &TopologyView, metadata: &MetadataByMember) -> String {
     let metadata_of =
         |member: &MemberView| metadata.get(&member.id).map_or_else(String::new, entries);
@@ -271,19 +269,19 @@ fn table(topology: &TopologyView, metadata: &MetadataByMember) -> String {
     colour_by_state(&table, members.map(|member| member.state))
 }
 
-/// Returns the last round trip in milliseconds, if a probe was acked.
+/// Formats the latest round-trip time in milliseconds, if any probe has been acked.
 fn round_trip(link: &PeerConnectivityView) -> Option<String> {
     let micros = link.probes.as_ref()?.round_trip_micros?;
     Some(format!("{}.{} ms", micros / 1_000, micros % 1_000 / 100))
 }
 
-/// Returns the number of lost probes, if a probe has ended.
+/// Formats the number of lost probes, if any probe has completed.
 fn loss(link: &PeerConnectivityView) -> Option<String> {
     let stats = link.probes.as_ref()?;
     Some(format!("{} of {}", stats.lost, stats.probes))
 }
 
-/// Returns the metadata of a member as `key=value,key=value`.
+/// Formats a member's metadata as `key=value,key=value`.
 fn entries(metadata: &MetadataView) -> String {
     let texts = metadata
         .values
@@ -296,7 +294,7 @@ fn entries(metadata: &MetadataView) -> String {
     )
 }
 
-/// Returns the most important remark on a member.
+/// Returns the most important note about a member.
 fn note(topology: &TopologyView, member: &MemberView) -> String {
     if let Some(accused) = topology
         .suspicions

@@ -1,4 +1,4 @@
-//! `phalanx metadata`: shows and changes the metadata of members.
+//! `phalanx metadata` shows and changes member metadata.
 
 use std::io::{self, Read};
 
@@ -16,14 +16,13 @@ use crate::term::output::{OutputFormat, columns, print_result};
 use phalanx_admin::MetadataView;
 use phalanx_gossip::member::{METADATA_LEN_MAX, MemberId};
 
-/// The maximum number of characters of a value that a table shows.
+/// Values longer than this many characters are truncated in the table.
 const VALUE_LEN_MAX: usize = 60;
-/// Asks for the original texts, because [`human`] has stricter escapes than the client.
+/// Requests unescaped strings from the client, because [`human`] applies its own stricter escaping.
 const UNESCAPED: OutputFormat = OutputFormat::Json;
 
-/// Arguments of `phalanx metadata`.
 #[derive(Debug, clap::Args)]
-// These options may also come before the subcommand.
+// Allow these options before the subcommand too.
 #[command(mut_arg("admin", |arg| arg.global(true)), mut_arg("format", |arg| arg.global(true)))]
 pub(crate) struct MetadataArgs {
     #[command(subcommand)]
@@ -65,7 +64,6 @@ struct MetadataShowArgs {
     target: ClientArgs,
 }
 
-/// Runs `phalanx metadata`.
 pub(crate) fn run(args: MetadataArgs) -> ExitStatus {
     let (target, method, key, value) = match (args.command, args.show) {
         (Some(MetadataCommand::Show(show)), _) | (None, show) => {
@@ -96,8 +94,10 @@ pub(crate) fn run(args: MetadataArgs) -> ExitStatus {
     })
 }
 
-/// Returns the value, or reads it from standard input if it is a dash. A value that is too long for
-/// a node is cut, but stays long enough that the node refuses it.
+/// Returns the value, reading it from standard input if it is `-`.
+///
+/// Reading stops one byte past the metadata limit, which is enough for the node to reject an
+/// oversized value.
 fn read_value(value: String) -> io::Result<Vec<u8>> {
     if value != "-" {
         return Ok(value.into_bytes());
@@ -153,8 +153,7 @@ fn human(all: &[MetadataView]) -> String {
     columns(["member", "key", "value"], rows)
 }
 
-/// Fits the text of another member into one line. Characters that could control the terminal are
-/// written as escapes.
+/// Fits a member's string on one line by escaping terminal control characters and truncating it.
 fn shortened(text: &str) -> String {
     let shown = text
         .escape_debug()

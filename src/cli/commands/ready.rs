@@ -1,4 +1,4 @@
-//! `phalanx ready`: tells health checks whether a running node is ready.
+//! `phalanx ready` reports whether a node is ready, for use in health checks.
 
 use serde_json::json;
 
@@ -6,7 +6,7 @@ use crate::client::{self, ClientArgs};
 use crate::term::exit::ExitStatus;
 use crate::term::output::print_result;
 
-/// Runs `phalanx ready`. It needs no token.
+/// Runs `phalanx ready`, which doesn't require a token.
 pub(crate) fn run(target: &ClientArgs) -> ExitStatus {
     client::run(async {
         let is_ready = client::is_ready(&target.admin).await?;

@@ -1,4 +1,6 @@
-//! `phalanx broker` and `phalanx gateway`: run one node in the foreground until it is stopped.
+//! `phalanx broker` and `phalanx gateway` run a node in the foreground until it is stopped.
+//!
+//! The diagram shows each stage and the exit codes it can lead to.
 //!
 //! ```text
 //! configuration ── management port ── node ── serve ──┬── signal ─────── leave ── 0    SIGINT meanwhile: 130
@@ -29,18 +31,18 @@ use phalanx_config::{ConfigReloadError, LoadedConfig, ReloadableConfig, TrustOve
 use phalanx_gossip::member::Role;
 use phalanx_node::{EventStream, Node, ReloadError, StopReason};
 
-/// The maximum number of tokio workers. One task runs the protocol, so more cores do not help.
+/// The maximum number of tokio workers. The protocol runs in a single task, so more wouldn't help.
 const WORKERS_MAX: usize = 4;
-/// The threads that a node needs besides the workers: log, management port and blocking work.
+/// How many threads a node needs besides the workers, for logging, the management port and blocking
+/// work.
 const OTHER_THREADS: usize = 5;
 
-/// The note below the help of `phalanx broker`, because the name suggests a broker of Zeebe. The
-/// README says the same.
+/// Shown after the help for `phalanx broker`, since the name could suggest a Zeebe broker. The
+/// README carries the same notice.
 pub(crate) const ZEEBE_NOTICE: &str = "\
 Phalanx borrows Zeebe's setting names but not its protocol, \
 so it can neither join nor protect a Zeebe cluster.";
 
-/// Arguments of `phalanx broker` and `phalanx gateway`.
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct RunArgs {
     #[command(flatten)]
@@ -52,13 +54,13 @@ pub(crate) struct RunArgs {
     /// Log format.
     #[arg(long, default_value = "human")]
     log_format: LogFormat,
-    /// Leave when standard input ends. `phalanx local` uses this, because its nodes must not
-    /// outlive it.
+    /// Leave when standard input closes. Used by `phalanx local` so that its nodes can't outlive
+    /// it.
     #[arg(long, hide = true)]
     leave_with_stdin: bool,
 }
 
-/// Runs a node of `role` until it has ended.
+/// Runs a node with the given role until it stops.
 pub(crate) fn run(role: Role, args: &RunArgs) -> ExitStatus {
     if let Err(error) = check_task_limit() {
         let help = "raise the task limit (ulimit -u, TasksMax or pids.max)";
@@ -77,12 +79,12 @@ pub(crate) fn run(role: Role, args: &RunArgs) -> ExitStatus {
 fn run_with(log: &Logger, role: Role, args: &RunArgs) -> Result<ExitStatus, CommandError> {
     let runtime = runtime()?;
     let exit = runtime.block_on(run_node(log, role, args));
-    // A thread may still resolve a name or read a file, but the result is not needed.
+    // Don't wait for DNS lookups or file reads that may still be running.
     runtime.shutdown_background();
     exit
 }
 
-/// Creates the tokio runtime for a node or a cluster.
+/// Creates the tokio runtime for a node or a local cluster.
 pub(crate) fn runtime() -> Result<Runtime, CommandError> {
     let mut builder = Builder::new_multi_thread();
     let runtime = builder.worker_threads(worker_count()).enable_all().build();
@@ -96,11 +98,12 @@ fn worker_count() -> usize {
     thread::available_parallelism().map_or(1, |cores| cores.get().min(WORKERS_MAX))
 }
 
-/// Checks that the process may start the threads of a node, because tokio panics if it cannot.
+/// Checks up front that the process can spawn all the threads it needs, because tokio would panic
+/// otherwise.
 fn check_task_limit() -> io::Result<()> {
     let gate = Mutex::new(());
     thread::scope(|scope| {
-        // The threads wait for the lock, so that they all exist at the same time.
+        // Hold the lock so that all the threads are alive at the same time.
         let _closed = gate.lock();
         (0..worker_count() + OTHER_THREADS).try_for_each(|_| {
             let spawned = thread::Builder::new().spawn_scoped(scope, || drop(gate.lock()));
@@ -110,9 +113,9 @@ fn check_task_limit() -> io::Result<()> {
 }
 
 async fn run_node(log: &Logger, role: Role, args: &RunArgs) -> Result<ExitStatus, CommandError> {
-    // This comes first, because process 1 of a container ignores signals that have no handler.
+    // Install the handlers first, because PID 1 in a container ignores unhandled signals.
     let mut signals = SignalListener::new()?;
-    // The start may block on a file, so it has its own thread.
+    // Startup can block on file I/O, so run it on another thread and keep handling signals.
     let (start_log, start_args, handle) = (log.clone(), args.clone(), Handle::current());
     let mut starting =
         spawn_blocking(move || handle.block_on(load_and_start(&start_log, role, &start_args)));
@@ -140,8 +143,8 @@ async fn run_node(log: &Logger, role: Role, args: &RunArgs) -> Result<ExitStatus
     else {
         return Ok(ExitStatus::Usage);
     };
-    // The port responds only from here on, so a node that has reported to be ready always leaves
-    // gracefully on a signal.
+    // Only start serving now, so that any node that has reported ready will leave gracefully on a
+    // signal.
     if let Some(admin) = admin {
         tokio::spawn(admin.serve_with_config(node.clone(), events, Arc::clone(&configuration)));
     }
@@ -151,7 +154,7 @@ async fn run_node(log: &Logger, role: Role, args: &RunArgs) -> Result<ExitStatus
     serve(log, node, &configuration, args, signals).await
 }
 
-/// A running node. Its management port is bound, but does not respond yet.
+/// A running node whose management port is bound but not yet serving.
 struct StartedNode {
     node: Node,
     events: EventStream,
@@ -159,8 +162,8 @@ struct StartedNode {
     configuration: Arc<ReloadableConfig>,
 }
 
-/// Loads the configuration and starts the node. Returns `None` if the configuration has errors,
-/// which are then in the log.
+/// Loads the configuration and starts the node. If the configuration is invalid, logs the errors
+/// and returns `None`.
 async fn load_and_start(
     log: &Logger,
     role: Role,
@@ -192,8 +195,8 @@ async fn load_and_start(
     start(role, &loaded, configuration).await.map(Some)
 }
 
-/// Starts the node. The management port comes first, because a node that cannot start must not
-/// join.
+/// Binds the management port and then starts the node, in that order so that a failure to bind
+/// happens before the node joins.
 async fn start(
     role: Role,
     loaded: &LoadedConfig,
@@ -238,7 +241,7 @@ async fn start(
     })
 }
 
-/// Describes the protection of gossip for the log. Authentication needs the keys of TLS.
+/// Describes how gossip is protected, for the startup log. Authentication relies on the TLS keys.
 const fn gossip_protection(has_udp: bool, has_tls: bool) -> &'static str {
     if !has_udp {
         "over TCP (UDP is disabled)"
@@ -283,7 +286,7 @@ async fn serve(
     }
 }
 
-/// Reads the configuration and the certificate files again. The log has the result.
+/// Reloads the configuration and certificate files, logging the outcome.
 async fn reload(node: &Node, configuration: &ReloadableConfig) {
     match configuration.reload(node, TrustOverlap::Keep).await {
         Err(ConfigReloadError::Trust(ReloadError::NoFiles)) => {
@@ -296,14 +299,15 @@ async fn reload(node: &Node, configuration: &ReloadableConfig) {
                 );
             }
         }
-        // The node has logged errors of the certificates.
+        // The node logs certificate errors itself.
         Ok(_) | Err(_) => {}
     }
 }
 
 fn exit_status(log: &Logger, reason: &StopReason) -> Result<ExitStatus, CommandError> {
     match reason {
-        // The node has logged a timeout. A supervisor must not take it for a crash.
+        // The node has already logged any timeout, and a supervisor shouldn't mistake it for a
+        // crash.
         StopReason::Left { .. } | StopReason::LeaveTimedOut { .. } => Ok(ExitStatus::Success),
         StopReason::BindAddrChanged { .. } => Err(CommandError::new(
             ExitStatus::CannotStart,
@@ -314,7 +318,7 @@ fn exit_status(log: &Logger, reason: &StopReason) -> Result<ExitStatus, CommandE
         } => {
             let mut reason = reason.clone();
             if let StopReason::Refused { correlation, .. } = &mut reason {
-                // The note below replaces the sentence about the id.
+                // Leave the correlation id out of the message, since the note below covers it.
                 *correlation = None;
             }
             let report = ErrorReport {
@@ -331,13 +335,13 @@ fn exit_status(log: &Logger, reason: &StopReason) -> Result<ExitStatus, CommandE
     }
 }
 
-/// Returns when standard input has ended. If `is_enabled` is false, it never returns.
+/// Waits for standard input to close. Never completes if `is_enabled` is false.
 async fn stdin_ended(is_enabled: bool) {
     if !is_enabled {
         return std::future::pending().await;
     }
     let (sender, ended) = oneshot::channel();
-    // A blocked read cannot be cancelled, so it has its own thread, which ends with the process.
+    // A blocking read can't be cancelled, so use a detached thread that exits with the process.
     thread::spawn(move || {
         let _ = io::copy(&mut io::stdin(), &mut io::sink());
         let _ = sender.send(());

@@ -1,4 +1,4 @@
-//! `phalanx status`: shows the health of a running node and its cluster.
+//! `phalanx status` summarises the health of a running node and its cluster.
 
 use serde::Serialize;
 
@@ -12,10 +12,10 @@ use phalanx_node::wall_clock;
 use phalanx_protocol::membership::QuorumStatus;
 use phalanx_time::UtcDateTime;
 
-/// The maximum number of members or contact points whose problems are listed.
+/// The maximum number of failing members or contact points to list.
 const IDS_SHOWN: usize = 5;
-/// This check is shown as a warning, because the first node of a cluster also fails it until the
-/// second one starts.
+/// This check is shown as a warning, because a cluster's first node fails it until the second node
+/// starts.
 const CONTACTS_CHECK: &str = "contacts";
 
 #[derive(Serialize)]
@@ -24,7 +24,7 @@ struct StatusReport {
     checks: Vec<StatusCheck>,
 }
 
-/// One line of the output.
+/// One line of output.
 #[derive(Serialize)]
 struct StatusCheck {
     name: &'static str,
@@ -32,7 +32,6 @@ struct StatusCheck {
     text: String,
 }
 
-/// Runs `phalanx status`.
 pub(crate) fn run(target: &ClientArgs) -> ExitStatus {
     client::run(async {
         let topology = settled_topology(target).await?;
@@ -113,7 +112,7 @@ fn members(topology: &TopologyView) -> StatusCheck {
         Some(format!("; member {} is {problem}", member.id))
     });
     let mut problems: Vec<_> = problems.collect();
-    // A broker that has never joined is in no view, but it is expected.
+    // Count expected brokers that have never joined, since they don't appear in the view.
     let brokers = current.clone().filter(|it| it.role == Role::Broker).count();
     let expected = topology.cluster_size.unwrap_or_default() as usize;
     let missing = expected.saturating_sub(brokers);
@@ -138,7 +137,7 @@ fn members(topology: &TopologyView) -> StatusCheck {
     }
 }
 
-/// Returns a warning if the node is alone because none of its contact points works.
+/// Returns a warning if the node is alone because all of its contact points are failing.
 fn contacts(topology: &TopologyView) -> Option<StatusCheck> {
     let failures = &topology.contact_failures;
     let mut text = "cannot reach the cluster through any contact point".to_owned();

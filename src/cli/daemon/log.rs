@@ -1,4 +1,4 @@
-//! The log of a node, which goes to standard error.
+//! Sets up the daemon's logging, which goes to standard error.
 
 use std::backtrace::{Backtrace, BacktraceStatus};
 use std::error::Error;
@@ -27,14 +27,13 @@ use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_node::{STOP_LOG_TARGET, wall_clock};
 use phalanx_time::UtcDateTime;
 
-/// The format of log lines.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum LogFormat {
     Human,
     Json,
 }
 
-/// The log of this process. Clones write to the same one.
+/// A handle to the process's log. Clones write to the same stream.
 #[derive(Clone, Debug)]
 pub(crate) struct Logger {
     format: LogFormat,
@@ -42,7 +41,7 @@ pub(crate) struct Logger {
 }
 
 impl Logger {
-    /// Takes over standard error. Nothing else may write to it from now on.
+    /// Takes over standard error. Nothing else may write to it afterwards.
     pub(crate) fn new(format: LogFormat) -> Self {
         let log = Self {
             format,
@@ -58,11 +57,14 @@ impl Logger {
         log
     }
 
-    /// Starts the log with the filter of `--log-level`, or else in the first of [`FILTER_VARS`]
-    /// that is set. If the filter is wrong, this returns an explanation, and nothing is logged.
+    /// Starts logging, taking the filter from `--log-level` or else the first of [`FILTER_VARS`]
+    /// that is set.
+    ///
+    /// If the filter is invalid, returns an error message without starting the log.
     pub(crate) fn start(&self, flag: Option<&str>) -> Result<(), String> {
         let stream = self.stream.clone();
-        // `Self::refusal` reports the same, and no filter suppresses that.
+        // Silence the node's own stop message, since `Self::refusal` reports it regardless of the
+        // filter.
         let filter = filter(flag)?.with_target(STOP_LOG_TARGET, LevelFilter::OFF);
         let filtered = registry().with(filter);
         let log = fmt::layer().with_writer(move || stream.clone());
@@ -79,12 +81,13 @@ impl Logger {
         Ok(())
     }
 
-    /// Logs the reason why the process ends. No filter suppresses it.
+    /// Logs a fatal error, bypassing the filter.
     pub(crate) fn error(&self, report: &ErrorReport) {
         self.write_error(report, json!({}));
     }
 
-    /// Like [`Self::error`], for a refusal. In JSON, the line has the fields of other refusals.
+    /// Like [`Self::error`], but for a refusal. JSON output includes the same fields as other
+    /// refusals.
     pub(crate) fn refusal(
         &self,
         report: &ErrorReport,
@@ -95,7 +98,7 @@ impl Logger {
         self.write_error(report, json!({ "code": code, "correlation": correlation }));
     }
 
-    /// Logs a warning before the log has started.
+    /// Logs a warning before logging has been started.
     pub(crate) fn warning(&self, text: &str) {
         match self.format {
             LogFormat::Human => self.stream.write_line(format_args!("warning: {text}")),
@@ -103,7 +106,7 @@ impl Logger {
         }
     }
 
-    /// Flushes the log, with a short timeout.
+    /// Flushes the log, giving up after a short timeout.
     pub(crate) fn flush(&self) {
         self.stream.finish();
     }
@@ -123,12 +126,12 @@ impl Logger {
     }
 }
 
-/// Collects the warnings that this process logs, for a command that prints them in its own format.
+/// Captures logged warnings so that a command can print them in its own format.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct WarningCollector(Arc<Mutex<Vec<String>>>);
 
 impl WarningCollector {
-    /// Becomes the log of this process.
+    /// Installs a new collector as the global subscriber.
     pub(crate) fn install() -> Self {
         let collector = Self::default();
         registry()
@@ -138,7 +141,7 @@ impl WarningCollector {
         collector
     }
 
-    /// Returns the warnings so far.
+    /// Returns the warnings collected so far.
     pub(crate) fn lines(&self) -> MutexGuard<'_, Vec<String>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -147,13 +150,13 @@ impl WarningCollector {
 impl<S: Subscriber> Layer<S> for WarningCollector {
     fn on_event(&self, event: &Event<'_>, _: Context<'_, S>) {
         let mut line = String::new();
-        // Writing to a string cannot fail.
+        // Writing to a `String` can't fail.
         let _ = HumanLogFormatter.format_fields(Writer::new(&mut line), event);
         self.lines().push(line);
     }
 }
 
-/// Writes the time of a line in UTC, with milliseconds.
+/// Formats timestamps in UTC with millisecond precision.
 struct LogTimeFormat;
 
 impl FormatTime for LogTimeFormat {
@@ -165,11 +168,11 @@ impl FormatTime for LogTimeFormat {
     }
 }
 
-/// The fields that the human format has only if the level is debug, so that a line fits a terminal.
-/// A process has only one node, and the others matter only for the protocol.
+/// Fields that the human format hides below the debug level, to keep lines short. The daemon only
+/// runs one node, and the other two fields are protocol details.
 const DEBUG_FIELDS: [&str; 3] = ["generation", "incarnation", "node"];
 
-/// Writes the fields of a line in the human format.
+/// Formats fields for the human log format.
 struct HumanLogFormatter;
 
 impl<'a> FormatFields<'a> for HumanLogFormatter {
@@ -198,8 +201,9 @@ impl Visit for LogFieldVisitor<'_> {
     }
 }
 
-/// Reads which events are logged: a level, or `target=level`, with commas between. Targets that the
-/// filter does not name keep the level info, because `RUST_LOG` may be meant for another program.
+/// Builds the log filter from a comma-separated list of `level` or `target=level` directives.
+///
+/// Unlisted targets default to info, because `RUST_LOG` may have been set for another program.
 pub(crate) fn filter(flag: Option<&str>) -> Result<Targets, String> {
     let set = |variable| env::var(variable).ok().filter(|filter| !filter.is_empty());
     let (variable, filter) = flag
@@ -227,7 +231,7 @@ pub(crate) fn filter(flag: Option<&str>) -> Result<Targets, String> {
     })
 }
 
-/// Parses a level. Zeebe has two more than `tracing`.
+/// Parses a log level, accepting Zeebe's `all` and `fatal` as well as the `tracing` levels.
 fn parse_level(text: &str) -> Option<LevelFilter> {
     match text.to_ascii_lowercase().as_str() {
         "all" => Some(LevelFilter::TRACE),

@@ -1,4 +1,4 @@
-//! Support for a node that runs as a service: logging, signals, systemd and startup errors.
+//! Support for running a node as a service, covering logging, signals, systemd and startup errors.
 
 pub(super) mod log;
 pub(super) mod nonblocking;

@@ -1,11 +1,11 @@
-//! [`NonBlockingWriter`]: a writer for a standard stream that never blocks or panics.
+//! A writer for the standard streams that never blocks or panics.
 //!
-//! A terminal, a pipe or a disk may block or fail, and `println!` panics if it fails. Therefore
-//! another thread writes. Lines that the stream does not accept are dropped, and a metric counts
-//! them.
+//! Writing to a terminal, pipe or disk can block or fail, and `println!` panics on failure. This
+//! writer hands lines to a background thread instead. Lines that can't be written are dropped and
+//! counted in a metric.
 //!
-//! `tracing-appender` does not fit. It does not count lines whose write fails. If its queue is full
-//! at the exit, it prints a message to a standard stream, which blocks if that is the full pipe.
+//! We don't use `tracing-appender` because it doesn't count failed writes. It also prints to a
+//! standard stream if its queue is full at exit, which blocks when that stream is the full pipe.
 
 use std::fmt::Display;
 use std::io::{self, Write};
@@ -19,16 +19,16 @@ use phalanx_admin::LOG_LINES_LOST;
 
 /// The maximum number of queued lines.
 const QUEUE_LEN_MAX: usize = 4_096;
-/// The interval at which the final flush polls the queue.
+/// How often `finish` checks whether the queue has drained.
 const FLUSH_POLL_INTERVAL: Duration = Duration::from_millis(10);
-/// The maximum number of polls, which take two seconds in total.
+/// How many times `finish` polls before giving up, which adds up to two seconds.
 const FLUSH_POLLS_MAX: usize = 200;
 
-/// A standard stream. Clones write to the same one.
+/// A handle to a standard stream. Clones share the same queue.
 #[derive(Clone, Debug)]
 pub(crate) struct NonBlockingWriter {
     queue: SyncSender<Vec<u8>>,
-    /// The number of texts that are not written yet.
+    /// How many writes are still outstanding.
     pending: Arc<AtomicUsize>,
 }
 
@@ -52,12 +52,11 @@ impl NonBlockingWriter {
         }
     }
 
-    /// Writes a text and the end of a line.
     pub(crate) fn write_line(&self, text: impl Display) {
         self.send(format!("{text}\n").into_bytes());
     }
 
-    /// Waits up to two seconds until everything is written. Call it last.
+    /// Waits up to two seconds for pending output to be written. Call this just before exiting.
     pub(crate) fn finish(&self) {
         for _ in 0..FLUSH_POLLS_MAX {
             if self.pending.load(Ordering::Relaxed) == 0 {
@@ -93,7 +92,7 @@ mod tests {
 
     use super::*;
 
-    /// A stream that writes one text each time that the test allows it.
+    /// A stream that completes one write each time the test releases it.
     struct GatedWriter(Receiver<()>, std::sync::mpsc::Sender<Vec<u8>>);
 
     impl Write for GatedWriter {
@@ -117,16 +116,17 @@ mod tests {
         for line in 0..QUEUE_LEN_MAX + 10 {
             writer.write_line(line);
         }
-        // The thread may hold one text.
+        // The thread may already have taken one line off the queue.
         assert!((9..=10).contains(&lost()), "{}", lost());
         release.send(()).unwrap();
         release.send(()).unwrap();
         let lines: Vec<_> = written.iter().take(2).collect();
         assert_eq!(lines, [b"0\n", b"1\n"]);
         let before = lost();
-        // Every further write fails.
+        // From here on, every write fails.
         drop(release);
-        // One call gives up after two seconds, and the thread may not run for so long.
+        // Each call gives up after two seconds, and a busy machine may starve the thread for
+        // longer.
         for _ in 0..30 {
             writer.finish();
         }

@@ -1,15 +1,17 @@
-//! [`SignalListener`]: SIGINT and SIGTERM end a process, and SIGHUP makes it read its files again.
+//! Signal handling. SIGINT and SIGTERM request a shutdown, and SIGHUP requests a reload.
 
 use std::io;
 
 use crate::term::exit::{CommandError, ExitStatus};
 
-/// The name of the signal that Ctrl-C sends. Only this signal may cut a leave short: SIGTERM often
-/// arrives twice, once for the process group and once from a wrapper that forwards it.
+/// The name of the signal that Ctrl-C sends.
+///
+/// Only this signal may cut a leave short. SIGTERM often arrives twice, once for the process group
+/// and once from a wrapper that forwards it.
 pub(crate) const INTERRUPT: &str = if cfg!(windows) { "Ctrl-C" } else { "SIGINT" };
 
-/// The signals that this process receives. As soon as this value exists, no signal ends the process
-/// by itself.
+/// Receives this process's signals. Once a listener has been created, those signals no longer
+/// terminate the process.
 pub(crate) struct SignalListener {
     #[cfg(unix)]
     hangup: tokio::signal::unix::Signal,
@@ -26,8 +28,8 @@ impl SignalListener {
     pub(crate) fn new() -> Result<Self, CommandError> {
         use tokio::signal::unix::{SignalKind, signal};
         let listen = |kind| signal(kind).map_err(listen_error);
-        // Log rotation and other tools send these. tokio never removes a handler, so they are
-        // ignored from now on.
+        // Log rotation and other tools send these signals. tokio never uninstalls a handler, so
+        // registering and dropping one ignores them for good.
         drop(listen(SignalKind::user_defined1())?);
         drop(listen(SignalKind::user_defined2())?);
         Ok(Self {
@@ -37,7 +39,7 @@ impl SignalListener {
         })
     }
 
-    /// Returns the next signal. Cancel safe.
+    /// Waits for the next signal. This method is cancel safe.
     pub(crate) async fn next(&mut self) -> SignalAction {
         tokio::select! {
             _ = self.hangup.recv() => SignalAction::Reload,
@@ -54,7 +56,7 @@ impl SignalListener {
         Ok(Self { ctrl_c })
     }
 
-    /// Returns the next signal. Cancel safe.
+    /// Waits for the next signal. This method is cancel safe.
     pub(crate) async fn next(&mut self) -> SignalAction {
         self.ctrl_c.recv().await;
         SignalAction::Shutdown(INTERRUPT)
@@ -67,7 +69,7 @@ fn listen_error(error: io::Error) -> CommandError {
 }
 
 impl SignalListener {
-    /// Returns the name of the next signal that asks the process to end. Cancel safe.
+    /// Waits for a shutdown signal and returns its name. This method is cancel safe.
     pub(crate) async fn next_shutdown(&mut self) -> &'static str {
         loop {
             if let SignalAction::Shutdown(signal) = self.next().await {
@@ -76,18 +78,18 @@ impl SignalListener {
         }
     }
 
-    /// Waits for [`INTERRUPT`], ignoring all other signals. Cancel safe.
+    /// Waits for [`INTERRUPT`], ignoring all other signals. This method is cancel safe.
     pub(crate) async fn next_interrupt(&mut self) {
         while self.next_shutdown().await != INTERRUPT {}
     }
 }
 
-/// The action that a signal requests.
+/// The action requested by a signal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum SignalAction {
-    /// End the process. The value is the name of the signal.
+    /// Shut down in response to the named signal.
     Shutdown(&'static str),
-    /// Read the configuration and the certificate files again (SIGHUP).
+    /// Reload the configuration and certificate files (SIGHUP).
     #[cfg_attr(windows, expect(dead_code, reason = "Windows has no SIGHUP"))]
     Reload,
 }

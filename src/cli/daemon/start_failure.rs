@@ -1,4 +1,4 @@
-//! Explains why a node did not start, with the setting, its variable and the remedy.
+//! Turns startup errors into reports that name the setting responsible, its variable and a remedy.
 
 use std::error::Error;
 use std::io;
@@ -12,7 +12,7 @@ use phalanx_gossip::member::Role;
 use phalanx_node::{ConfigField, StartError, TokenLoadError};
 use phalanx_trust::{CertLoadError, CertSource};
 
-/// Explains why a node did not start.
+/// Explains why the node failed to start.
 pub(crate) fn from_start_error(
     error: &StartError,
     role: Role,
@@ -29,7 +29,7 @@ pub(crate) fn from_start_error(
     explain(settings, &candidate_keys(error, role), is_invalid, report)
 }
 
-/// Explains why the management port could not be opened.
+/// Explains why the management port failed to open.
 pub(crate) fn from_admin_error(error: &AdminError, settings: &ResolvedSettings) -> CommandError {
     let keys = [error.setting.to_owned()];
     let certificate = error.source().and_then(|it| it.downcast_ref());
@@ -56,7 +56,7 @@ fn explain(
     CommandError::new(exit, report)
 }
 
-/// Returns the settings that may be the cause. The one that overrides the others comes first.
+/// Returns the settings that could have caused the error, highest precedence first.
 fn candidate_keys(error: &StartError, role: Role) -> Vec<String> {
     let is_broker = role == Role::Broker;
     let hosts: &[&str] = if is_broker {
@@ -65,7 +65,7 @@ fn candidate_keys(error: &StartError, role: Role) -> Vec<String> {
         &["cluster.host"]
     };
     let is_host_error = match error {
-        // Otherwise, the port is the cause.
+        // These two errors point to the port, and any other to the host.
         StartError::Bind(error) => !matches!(
             error.source.kind(),
             io::ErrorKind::AddrInUse | io::ErrorKind::PermissionDenied
@@ -107,7 +107,7 @@ fn candidate_keys(error: &StartError, role: Role) -> Vec<String> {
     paths.iter().map(path).collect()
 }
 
-/// Returns the first of these settings that has a value, or else the last one.
+/// Returns the first of `keys` that was set explicitly, falling back to the last.
 fn effective_setting<'a>(settings: &'a ResolvedSettings, keys: &[String]) -> Option<&'a Setting> {
     let found = |key: &String| settings.iter().find(|setting| setting.key.path == *key);
     let mut candidates = keys.iter().filter_map(found);
@@ -117,7 +117,7 @@ fn effective_setting<'a>(settings: &'a ResolvedSettings, keys: &[String]) -> Opt
     set.or_else(|| candidates.next_back())
 }
 
-/// Returns the key, its variable, and its position in the file.
+/// Formats a setting's key with its variable or flag, plus its position if it came from a file.
 fn describe_setting(setting: &Setting) -> String {
     let key = &setting.key.path;
     match &setting.source {

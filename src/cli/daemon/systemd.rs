@@ -1,7 +1,7 @@
-//! Notifies systemd of the state of a node, if the service has `Type=notify` (sd_notify(3)).
+//! Reports the node's state to systemd for `Type=notify` services. See sd_notify(3).
 //!
-//! It sends `READY=1` when the node is ready, `WATCHDOG=1` while the loop of the node runs, and
-//! `STOPPING=1` when the node begins to leave.
+//! The daemon sends `READY=1` once the node is ready, `WATCHDOG=1` as long as its event loop is
+//! responsive, and `STOPPING=1` when it starts to leave.
 
 use std::time::Duration;
 
@@ -11,40 +11,40 @@ use tokio::time::{sleep, timeout};
 
 use phalanx_node::Node;
 
-/// The timeout of a notification, so that a blocked systemd cannot delay the leave.
+/// Limits the wait for a notification, so that a stalled systemd can't delay the leave.
 const NOTIFY_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Notifies systemd until the node ends.
+/// Sends the readiness and watchdog notifications until the node stops.
 pub(crate) async fn watch(node: Node) {
     if node.joined().await.is_err() {
         return;
     }
     let _ = notify(NotifyState::Ready).await;
-    // Without this, a timeout of 0 would fill the socket and block the node.
+    // Ignore a zero timeout, which would flood the socket and block the node.
     let Some(interval) = sd_notify::watchdog_enabled()
         .filter(|timeout| !timeout.is_zero())
         .map(half)
     else {
         return;
     };
-    // If the loop is blocked, this is blocked too, and systemd restarts the node.
+    // If the event loop hangs, so does this check, and systemd restarts the node.
     while node.health_check().await {
         let _ = notify(NotifyState::Watchdog).await;
         sleep(interval).await;
     }
 }
 
-/// Notifies systemd that the node begins to leave, which may take a while.
+/// Tells systemd that the node has started leaving, which may take a while.
 pub(crate) async fn stopping() {
     let _ = timeout(NOTIFY_TIMEOUT, notify(NotifyState::Stopping)).await;
 }
 
-/// Returns half the time, as sd_watchdog_enabled(3) recommends.
+/// Halves the watchdog timeout, as recommended by sd_watchdog_enabled(3).
 const fn half(timeout: Duration) -> Duration {
     timeout.checked_div(2).expect("2 is not 0")
 }
 
-/// Notifies systemd from another thread, because a systemd that does not read blocks the caller.
+/// Sends a notification from another thread, since the call blocks if systemd isn't reading.
 fn notify(state: NotifyState<'static>) -> JoinHandle<()> {
     spawn_blocking(move || {
         if let Err(error) = sd_notify::notify(&[state]) {

@@ -1,11 +1,11 @@
-//! [`ErrorReport`]: a short cause, followed by hints on separate lines.
+//! Formats errors as a short cause followed by hints on separate lines.
 
 use std::fmt;
 
 use phalanx_config::{ConfigError, Diagnostic};
 use phalanx_trust::CertLoadError;
 
-/// An error as it is shown to the user:
+/// An error as shown to the user:
 ///
 /// ```text
 /// error: what went wrong
@@ -29,7 +29,7 @@ impl ErrorReport {
         }
     }
 
-    /// Splits a library error, whose text has the form `cause; remedy` if it has a remedy.
+    /// Splits a library error message of the form `cause; remedy` into its parts.
     pub(crate) fn split(text: &str, remedy: Option<&str>) -> Self {
         let Some(remedy) = remedy.filter(|remedy| !remedy.is_empty()) else {
             return text.into();

@@ -1,13 +1,13 @@
-//! Escapes characters that could control a terminal, or reorder the text in it.
+//! Escapes characters that could control the terminal or reorder the text on it.
 //!
-//! `client` applies this to every response of a management port, so that a command gets safe texts
-//! unless it asks for JSON. JSON is escaped when it is printed, which keeps its values.
+//! `client` escapes every management port response, so commands only see safe strings unless they
+//! ask for JSON. JSON is escaped at print time instead, in a way that preserves its values.
 
 use std::mem;
 
 use serde_json::Value;
 
-/// Returns `text` as one line, with escapes such as `\n` and `\u{1b}`.
+/// Escapes `text` onto a single line, using sequences such as `\n` and `\u{1b}`.
 pub(crate) fn line(text: &str) -> String {
     let mut escaped = String::with_capacity(text.len());
     for character in text.chars() {
@@ -20,7 +20,7 @@ pub(crate) fn line(text: &str) -> String {
     escaped
 }
 
-/// Escapes each line of `text`, and joins the lines with `separator`.
+/// Escapes each line of `text` and joins them with `separator`.
 pub(crate) fn lines(text: &str, separator: &str) -> String {
     let lines: Vec<String> = text.split('\n').map(line).collect();
     lines.join(separator)
@@ -41,8 +41,10 @@ pub(crate) fn strings(value: &mut Value) {
     }
 }
 
-/// Returns JSON with the same value. `serde_json` has escaped the characters below U+0020 in
-/// strings, so those that remain are layout. All other controls can only be inside strings.
+/// Escapes control characters in serialized JSON without changing its value.
+///
+/// `serde_json` already escapes characters below U+0020 in strings, so any that remain are
+/// formatting whitespace. All other control characters can only occur inside strings.
 pub(crate) fn json(json: &str) -> String {
     let mut escaped = String::with_capacity(json.len());
     for character in json.chars() {

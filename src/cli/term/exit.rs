@@ -1,30 +1,30 @@
-//! [`ExitStatus`]: the exit codes of commands.
+//! Process exit codes.
 
 use std::process::ExitCode;
 
 use super::error::ErrorReport;
 use super::terminal::wrap;
 
-/// An exit code. The numbers are part of the interface.
+/// How a command exited. The numeric codes are part of the public interface.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ExitStatus {
-    /// 0: done.
+    /// The command succeeded (0).
     Success,
-    /// 1: the check failed.
+    /// A check failed (1).
     CheckFailed,
-    /// 2: wrong usage, configuration or scenario.
+    /// The arguments, configuration or scenario were invalid (2).
     Usage,
-    /// 3: the node could not start, or needs a restart at a new address.
+    /// The node couldn't start, or must be restarted at a new address (3).
     CannotStart,
-    /// 3, too: two runs of one seed differ.
+    /// Two runs of the same seed differed (also 3).
     NotRepeatable,
-    /// 4: the cluster refused the node.
+    /// The cluster refused the node (4).
     Refused,
-    /// 130: SIGINT interrupted the node while it was leaving.
+    /// The node was interrupted by SIGINT while leaving (130).
     Interrupted,
 }
 
-/// The error of a command, with its exit status.
+/// An error to report, and the status to exit with.
 #[derive(Debug)]
 pub(crate) struct CommandError {
     pub(crate) exit: ExitStatus,
@@ -51,7 +51,7 @@ impl From<ExitStatus> for ExitCode {
     }
 }
 
-/// The exit codes with their meanings.
+/// Each exit code and its description.
 pub(crate) const EXIT_CODES: [(u8, &str); 6] = [
     (0, "success, including a node leaving its cluster"),
     (
@@ -71,20 +71,21 @@ pub(crate) const EXIT_CODES: [(u8, &str); 6] = [
     (130, "interrupted by SIGINT while leaving"),
 ];
 
-/// Returns the exit codes as the end of the help.
+/// Formats the exit codes for the end of the help.
 pub(crate) fn exit_codes_help() -> String {
     let lines = EXIT_CODES.map(|(number, meaning)| wrap(&format!("{number:<4}{meaning}"), 78));
     format!("Exit codes:\n{}", lines.join("\n")).replace('\n', "\n  ")
 }
 
-/// Prints the output of clap. Help and version succeed, and everything else is a usage error.
+/// Prints a clap error. Help and version requests count as success, and anything else as a usage
+/// error.
 pub(crate) fn usage(error: &clap::Error) -> ExitStatus {
     if error.to_string().contains("PRIVATE KEY") {
-        // clap would repeat the argument, and the error may end in a log.
+        // clap would echo the argument, and the error might end up in a log.
         eprintln!("error: an argument contains a private key; pass a file path instead");
         return ExitStatus::Usage;
     }
-    // If the terminal is gone, nobody can read the error.
+    // If the terminal is gone, there is nowhere to report that.
     let _ = error.print();
     if error.use_stderr() {
         ExitStatus::Usage

@@ -1,4 +1,4 @@
-//! Terminal output, escaping of untrusted text, and exit codes.
+//! Terminal output, exit codes and escaping for untrusted text.
 
 pub(super) mod error;
 pub(super) mod escape;

@@ -1,4 +1,4 @@
-//! Prints results to standard output, and problems and warnings to standard error.
+//! Prints results to standard output, and errors and warnings to standard error.
 
 use std::error::Error;
 use std::future::pending;
@@ -18,14 +18,13 @@ use crate::term::exit::ExitStatus;
 use phalanx_config::{ConfigError, Diagnostic};
 use phalanx_time::ErrorChain;
 
-/// The output format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum OutputFormat {
     Human,
     Json,
 }
 
-/// Prints each problem. The warnings come first, because they may explain it.
+/// Prints every problem in a configuration error, preceded by any warnings that might explain them.
 pub(crate) fn report_error(error: &ConfigError) -> ExitStatus {
     report_warnings(warnings(error));
     for report in ErrorReport::from_config(error) {
@@ -34,14 +33,13 @@ pub(crate) fn report_error(error: &ConfigError) -> ExitStatus {
     ExitStatus::Usage
 }
 
-/// Prints each warning on its own line.
 pub(crate) fn report_warnings(warnings: &[Diagnostic]) {
     for warning in warnings {
         eprintln!("warning: {warning}");
     }
 }
 
-/// Returns the warnings that come with an error.
+/// Returns the warnings attached to an error.
 pub(crate) fn warnings(error: &ConfigError) -> &[Diagnostic] {
     match error {
         ConfigError::Settings { warnings, .. } => warnings,
@@ -49,12 +47,12 @@ pub(crate) fn warnings(error: &ConfigError) -> &[Diagnostic] {
     }
 }
 
-/// Returns an error with all its causes.
+/// Formats an error along with its chain of causes.
 pub(crate) fn one_line(error: &dyn Error) -> String {
     ErrorChain(error).to_string()
 }
 
-/// Prints a result as text or as JSON.
+/// Prints a result in the requested format.
 pub(crate) fn print_result<T: Serialize + ?Sized>(
     format: OutputFormat,
     value: &T,
@@ -66,13 +64,12 @@ pub(crate) fn print_result<T: Serialize + ?Sized>(
     }
 }
 
-/// Prints a result as JSON.
 pub(crate) fn print_json<T: Serialize + ?Sized>(value: &T) -> ExitStatus {
     let json = serde_json::to_string_pretty(value).expect("responses should serialize to JSON");
     print(&escape::json(&json))
 }
 
-/// Prints a result. If the reader has ended, as with `| head`, this is not a failure.
+/// Prints a result. A closed pipe, as with `| head`, doesn't count as a failure.
 pub(crate) fn print(text: &str) -> ExitStatus {
     match writeln!(io::stdout(), "{text}") {
         Ok(()) => ExitStatus::Success,
@@ -84,8 +81,10 @@ pub(crate) fn print(text: &str) -> ExitStatus {
     }
 }
 
-/// Waits until standard output has no reader any more, as after `| head -1`. Otherwise, a command
-/// that runs forever would notice this only when it writes. Cancel safe.
+/// Waits until standard output's reader goes away, as with `| head -1`.
+///
+/// Without this, a long-running command wouldn't notice until its next write. This function is
+/// cancel safe.
 pub(crate) async fn stdout_closed() {
     #[cfg(unix)]
     if let Ok(output) = io::stdout().as_fd().try_clone_to_owned()
@@ -94,11 +93,11 @@ pub(crate) async fn stdout_closed() {
     {
         return;
     }
-    // A file has no reader that could end.
+    // Output to a regular file is never closed by a reader.
     pending().await
 }
 
-/// Returns a table with these columns and without lines.
+/// Creates a borderless table with the given header.
 pub(crate) fn table<T: Into<Cell>>(header: impl IntoIterator<Item = T>) -> Table {
     let mut table = Table::new();
     table.load_style(presets::NOTHING);
@@ -106,7 +105,7 @@ pub(crate) fn table<T: Into<Cell>>(header: impl IntoIterator<Item = T>) -> Table
     table
 }
 
-/// Returns a table with a header, rows and no lines.
+/// Formats a header and rows as a borderless table.
 pub(crate) fn columns<R: Into<Row>>(
     header: impl Into<Row>,
     rows: impl IntoIterator<Item = R>,

@@ -5,21 +5,19 @@ use std::io::{self, IsTerminal, Write};
 
 use phalanx_gossip::member::MemberState;
 
-/// Moves the cursor to the upper left, and clears the rest.
+/// Moves the cursor to the top left and clears the screen.
 pub(crate) const CLEAR: &str = "\x1b[H\x1b[J";
-/// Moves the cursor to the start of the line, and erases the line.
+/// Moves the cursor to the start of the line and erases it.
 const ERASE: &str = "\r\x1b[K";
-/// The maximum number of characters of a progress line, because a second line would not be erased.
+/// The maximum progress line length in characters. A line that wrapped couldn't be fully erased.
 const LINE_LEN_MAX: usize = 76;
 
-/// Returns whether `stream` is a terminal and colours are not switched off
-/// (<https://no-color.org>).
+/// Returns whether `stream` is a terminal and colour hasn't been disabled (<https://no-color.org>).
 pub(crate) fn has_colour(stream: &impl IsTerminal) -> bool {
     stream.is_terminal() && env::var_os("NO_COLOR").is_none_or(|value| value.is_empty())
 }
 
-/// Returns a table of members, with each row in the colour of the member's state if standard output
-/// shows colours.
+/// Colours each row of a member table by state, if standard output supports colour.
 pub(crate) fn colour_by_state(
     table: &str,
     states: impl IntoIterator<Item = MemberState>,
@@ -45,8 +43,7 @@ fn coloured(table: &str, states: impl IntoIterator<Item = MemberState>) -> Strin
         .join("\n")
 }
 
-/// Returns the colour of a state. Dead members are red and bold, suspects yellow, and members that
-/// have left dim.
+/// Returns a state's ANSI style, which is bold red for dead, yellow for suspect and dim for left.
 const fn colour(state: MemberState) -> Option<&'static str> {
     match state {
         MemberState::Dead => Some("1;31"),
@@ -56,7 +53,7 @@ const fn colour(state: MemberState) -> Option<&'static str> {
     }
 }
 
-/// Shortens a line to `width` characters. If it is too long, it ends with `…`.
+/// Truncates a line to `width` characters, marking the cut with `…`.
 pub(crate) fn clip(line: &str, width: usize) -> String {
     if line.chars().count() <= width {
         return line.to_owned();
@@ -67,8 +64,7 @@ pub(crate) fn clip(line: &str, width: usize) -> String {
         .collect()
 }
 
-/// Breaks a line between words, so that each part has at most `width` characters. Further parts
-/// are indented.
+/// Wraps a line at word boundaries to fit `width` characters, indenting the continuation lines.
 pub(crate) fn wrap(line: &str, width: usize) -> String {
     const INDENT: &str = "    ";
     let mut words = line.split(' ');
@@ -87,20 +83,20 @@ pub(crate) fn wrap(line: &str, width: usize) -> String {
     text
 }
 
-/// A progress line on standard error. It disappears when this is dropped. Without a terminal,
-/// nothing is shown.
+/// A progress line on standard error that is erased on drop. Nothing is shown unless standard error
+/// is a terminal.
 #[derive(Debug, Default)]
 pub(crate) struct ProgressLine {
     current: String,
 }
 
 impl ProgressLine {
-    /// Replaces the text of the line.
+    /// Replaces the line's text.
     pub(crate) fn update(&mut self, text: &str) {
         if self.current != text && io::stderr().is_terminal() {
             self.current = text.to_owned();
             let line: String = text.chars().take(LINE_LEN_MAX).collect();
-            // If the terminal is gone, nobody can read the line.
+            // If the terminal is gone, there is nowhere to report that.
             let _ = write!(io::stderr(), "{ERASE}{line} …");
         }
     }

@@ -1,4 +1,4 @@
-//! `phalanx certs ca`: makes a certificate authority (CA) for a cluster.
+//! `phalanx certs ca` creates a certificate authority (CA) for a cluster.
 
 use std::path::PathBuf;
 
@@ -10,7 +10,6 @@ use phalanx_time::{Timestamp, UtcDateTime};
 use phalanx_trust::Passphrase;
 use phalanx_trust::issue::{Ca, CaRequest, FileBatch};
 
-/// Arguments of `phalanx certs ca`.
 #[derive(Debug, clap::Args)]
 pub(super) struct CaArgs {
     /// Output directory for ca.pem and ca.key.
@@ -27,7 +26,6 @@ pub(super) struct CaArgs {
     key_password_file: Option<PathBuf>,
 }
 
-/// Runs `phalanx certs ca`.
 pub(super) fn run(args: &CaArgs) -> ExitStatus {
     match create_ca(args, wall_clock()) {
         Ok(text) => print(&text),

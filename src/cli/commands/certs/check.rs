@@ -1,5 +1,5 @@
-//! `phalanx certs check`: asks the members of a running cluster whether they would accept a new
-//! chain file.
+//! `phalanx certs check` asks a running cluster's members whether they would accept a new chain
+//! file.
 
 use std::path::PathBuf;
 
@@ -11,7 +11,6 @@ use phalanx_admin::PeerCheckView;
 use phalanx_node::wall_clock;
 use phalanx_trust::{CertFileInspection, Passphrase, certificates_to_pem};
 
-/// Arguments of `phalanx certs check`.
 #[derive(Debug, clap::Args)]
 pub(super) struct CertCheckArgs {
     /// New chain file. Private keys are never sent.
@@ -27,7 +26,6 @@ pub(super) struct CertCheckArgs {
     target: ClientArgs,
 }
 
-/// Runs `phalanx certs check`.
 pub(super) fn run(args: &CertCheckArgs) -> ExitStatus {
     let password = args.key_password_file.clone().map(Passphrase::File);
     let inspection = CertFileInspection::read(

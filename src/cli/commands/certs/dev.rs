@@ -1,4 +1,4 @@
-//! `phalanx certs dev`: makes certificates for a development cluster.
+//! `phalanx certs dev` generates certificates for a development cluster.
 
 use std::path::PathBuf;
 
@@ -9,7 +9,6 @@ use phalanx_node::wall_clock;
 use phalanx_trust::issue::IssueError;
 use phalanx_trust::{DEV_ORGANIZATION, DevCertificates, DevNodeFiles, write_shared};
 
-/// Arguments of `phalanx certs dev`.
 #[derive(Debug, clap::Args)]
 pub(super) struct DevCertsArgs {
     /// Output directory.
@@ -24,7 +23,6 @@ pub(super) struct DevCertsArgs {
     days: u32,
 }
 
-/// Runs `phalanx certs dev`.
 pub(super) fn run(args: &DevCertsArgs) -> ExitStatus {
     let nodes = match create_certificates(args) {
         Ok(nodes) => nodes,

@@ -1,5 +1,5 @@
-//! `phalanx certs inspect`, also `verify`: shows the certificates of a file, and whether nodes
-//! accept them.
+//! `phalanx certs inspect` (alias `verify`) shows the certificates in a file and whether nodes
+//! would accept them.
 
 use std::path::PathBuf;
 
@@ -20,7 +20,6 @@ use phalanx_trust::{
     PeerClaims, PeerRole, TlsConfig, TlsContext, VerifiedPeer, VerifyError,
 };
 
-/// Arguments of `phalanx certs inspect`.
 #[derive(Debug, clap::Args)]
 pub(super) struct InspectArgs {
     /// PEM or PKCS#12 file, with the node's certificate first.
@@ -58,18 +57,18 @@ pub(super) struct InspectArgs {
     format: OutputFormat,
 }
 
-/// Whether a node accepts the certificate.
+/// Whether a node would accept the certificate.
 #[derive(Serialize)]
 struct CertVerdict {
     ok: bool,
-    /// The code with which nodes refuse it, and the cause as in their logs.
+    /// The refusal code that nodes would send. `reason` is the cause as it would appear in their
+    /// logs.
     code: Option<RefusalCode>,
     reason: Option<&'static str>,
     detail: String,
     remedy: Option<String>,
 }
 
-/// Runs `phalanx certs inspect`.
 pub(super) fn run(args: &InspectArgs) -> ExitStatus {
     let now = wall_clock();
     let (inspection, verdict) = match args.verify(now) {
@@ -119,8 +118,8 @@ impl InspectArgs {
         let mut verdict = CertVerdict::new(verify(&options)?);
         let has_hosts = self.config.is_some() || !self.host.is_empty();
         if !verdict.ok && !has_hosts {
-            // For a certificate of a public CA, the host must be a contact point. Those are unknown
-            // here.
+            // A certificate from a public CA is only accepted if it names a contact point. We don't
+            // know the contact points, so retry assuming that it does.
             let hosts = &inspection.infos[0].hosts;
             options.contact_hosts = hosts.iter().map(|host| host.replace('*', "node")).collect();
             if let Ok(peer) = verify(&options)? {
@@ -135,7 +134,8 @@ impl InspectArgs {
         Ok((inspection, verdict))
     }
 
-    /// Returns the files and rules of the verifying node, or `None` if it has the same file.
+    /// Returns the verifying node's TLS configuration, or `None` to assume that it uses the file
+    /// being inspected.
     fn verifier_config(
         &self,
         password: Option<&Passphrase>,
@@ -193,7 +193,7 @@ impl CertVerdict {
         Self::accepted(format!("{}: {by}; valid until {until}", peer.subject()))
     }
 
-    /// Returns the verdict of other nodes with the same file.
+    /// Builds the verdict for a file that is accepted by other nodes using that same file.
     fn valid(inspection: &CertFileInspection, has_key: bool) -> Self {
         let own = &inspection.infos[0];
         let mut detail = match inspection.infos.len() {
@@ -232,12 +232,11 @@ impl CertVerdict {
     }
 }
 
-/// A field of a certificate: its key in JSON, its label for people, and its value.
+/// A certificate field's JSON key, display label and value.
 type CertificateField = (&'static str, &'static str, Value);
 
-/// Returns the fields of a certificate.
 fn describe(info: &CertificateInfo, now: Timestamp) -> Vec<CertificateField> {
-    // The names may have any characters, because the issuer chose them.
+    // The issuer controls these names, so they could contain anything.
     let names: Vec<_> = info
         .hosts
         .iter()
@@ -274,7 +273,7 @@ fn describe(info: &CertificateInfo, now: Timestamp) -> Vec<CertificateField> {
     ]
 }
 
-/// Formats the fields of each certificate, and the verdict.
+/// Formats each certificate's fields, followed by the verdict.
 fn human(certificates: &[Vec<CertificateField>], verdict: &CertVerdict) -> String {
     let mut text = String::new();
     let show = |value: &Value| match value {

@@ -1,4 +1,4 @@
-//! `phalanx certs`: makes, checks and revokes certificates.
+//! `phalanx certs` issues, checks and revokes certificates.
 
 mod ca;
 mod check;
@@ -20,7 +20,6 @@ use phalanx_config::ConfigError;
 use phalanx_trust::CertLoadError;
 use phalanx_trust::issue::IssueError;
 
-/// Arguments of `phalanx certs`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct CertsArgs {
     #[command(subcommand)]
@@ -46,7 +45,7 @@ enum CertsCommand {
     Revoke(revoke::RevokeArgs),
 }
 
-/// The reason why a command did nothing. It has left no file behind.
+/// Error returned when a `certs` command fails. No files are left behind.
 #[derive(Debug, thiserror::Error)]
 enum CertsError {
     #[error(transparent)]
@@ -59,7 +58,6 @@ enum CertsError {
     Usage(String),
 }
 
-/// Runs `phalanx certs`.
 pub(crate) fn run(args: &CertsArgs) -> ExitStatus {
     match &args.command {
         CertsCommand::Ca(args) => ca::run(args),
@@ -72,8 +70,10 @@ pub(crate) fn run(args: &CertsArgs) -> ExitStatus {
     }
 }
 
-/// Prints an error with its causes and the remedy. If the files could be read but no node would
-/// start with them, this counts as a failed check.
+/// Prints an error along with its causes and remedy.
+///
+/// Files that are readable but that no node would start with count as a failed check rather than a
+/// usage error.
 fn report_failure(error: impl Into<CertsError>) -> ExitStatus {
     match error.into() {
         CertsError::Config(error) => report_error(&error),
@@ -100,7 +100,7 @@ fn report_failure(error: impl Into<CertsError>) -> ExitStatus {
     }
 }
 
-/// Returns the path for settings, because a node need not run where this command did.
+/// Makes a path absolute for use in settings, since the node may run from a different directory.
 fn absolute(path: &Path) -> PathBuf {
     std::path::absolute(path).unwrap_or_else(|_| path.to_owned())
 }

@@ -1,4 +1,4 @@
-//! `phalanx certs node`: issues certificates for nodes, and writes their settings.
+//! `phalanx certs node` issues node certificates and writes the matching settings.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -17,7 +17,6 @@ use phalanx_time::{Timestamp, UtcDateTime};
 use phalanx_trust::issue::{Ca, FileBatch, NodeCertRequest, NodeKey, SigningRequest};
 use phalanx_trust::{CertLoadError, Passphrase};
 
-/// Arguments of `phalanx certs node`.
 #[derive(Debug, clap::Args)]
 pub(super) struct NodeCertArgs {
     /// Output directory.
@@ -54,7 +53,7 @@ pub(super) struct NodeCertArgs {
     installed_in: Option<PathBuf>,
 }
 
-/// The names in the certificate of a node, and its key.
+/// Options for the certificate's names and key.
 #[derive(Debug, clap::Args)]
 struct SubjectArgs {
     /// Common name. {memberId} is expanded here and in --host and --spiffe.
@@ -71,7 +70,6 @@ struct SubjectArgs {
     key: Option<PathBuf>,
 }
 
-/// The format of the generated settings.
 #[derive(Clone, Copy, Debug, ValueEnum)]
 enum SettingsFormat {
     Env,
@@ -79,7 +77,6 @@ enum SettingsFormat {
     Yaml,
 }
 
-/// Runs `phalanx certs node`.
 pub(super) fn run(args: &NodeCertArgs) -> ExitStatus {
     match args.issue(wall_clock()) {
         Ok(text) => print(&text),
@@ -88,7 +85,7 @@ pub(super) fn run(args: &NodeCertArgs) -> ExitStatus {
 }
 
 impl NodeCertArgs {
-    /// Issues all certificates before it writes a file.
+    /// Issues every certificate first, so that nothing is written if any of them fails.
     fn issue(&self, now: Timestamp) -> Result<String, CertsError> {
         if self.id.len() > 1 && (self.request.is_some() || self.subject.key.is_some()) {
             let text = "--request and --key can only be used with a single --id";
@@ -127,7 +124,7 @@ impl NodeCertArgs {
         Ok(text)
     }
 
-    /// Issues one certificate, and returns the line that describes it.
+    /// Issues one certificate and returns a summary for the user.
     fn issue_one(
         &self,
         id: &MemberId,
@@ -186,8 +183,8 @@ impl NodeCertArgs {
         ))
     }
 
-    /// Returns the settings of one node. They have a cluster size only if this command makes all
-    /// nodes of the cluster.
+    /// Returns a node's settings. The cluster size is only included if this command is issuing
+    /// certificates for the whole cluster.
     fn settings_of(&self, id: &MemberId, chain: &Path, key: &Path) -> Vec<(String, Value)> {
         let number = id.as_str().parse::<u32>();
         let (cluster, security) = match number {
@@ -224,7 +221,7 @@ impl NodeCertArgs {
 }
 
 impl SubjectArgs {
-    /// Returns the contents of this member's certificate.
+    /// Builds a member's certificate request, expanding `{memberId}`.
     fn request(&self, id: &MemberId) -> NodeCertRequest {
         let with_id = |text: &String| text.replace("{memberId}", id.as_str());
         NodeCertRequest {
@@ -235,7 +232,7 @@ impl SubjectArgs {
         }
     }
 
-    /// Returns the key in `--key`, or asks for a new one.
+    /// Loads the key given by `--key`, or requests a new key.
     fn key(&self) -> Result<NodeKey, CertLoadError> {
         match &self.key {
             Some(file) => NodeKey::load(file, None),
@@ -243,7 +240,8 @@ impl SubjectArgs {
         }
     }
 
-    /// Returns the rule for common names that binds each certificate to its member id.
+    /// Returns a common name rule that binds each certificate to its member id, if `--cn` allows
+    /// for one.
     fn identity_rule(&self) -> Option<String> {
         let is_literal = |letter: char| letter.is_ascii_alphanumeric() || " -_.{}".contains(letter);
         let is_bound = self.cn.contains("{memberId}") && self.cn.chars().all(is_literal);
@@ -251,7 +249,7 @@ impl SubjectArgs {
     }
 }
 
-/// Returns the name of a node's files, without extensions.
+/// Returns the base name for a node's files.
 fn file_stem(id: &MemberId) -> Result<String, CertsError> {
     let id = id.as_str();
     if id.bytes().all(|byte| byte.is_ascii_digit()) {
@@ -273,7 +271,8 @@ fn as_yaml(settings: &[(String, Value)]) -> String {
         .collect()
 }
 
-/// Returns an environment file. No shell reads it, so nothing is quoted.
+/// Formats the settings as an environment file. Values are unquoted, since the file isn't meant for
+/// a shell.
 fn as_variables(settings: &[(String, Value)]) -> String {
     let plain = |value: &Value| {
         value

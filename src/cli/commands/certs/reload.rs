@@ -1,4 +1,4 @@
-//! `phalanx certs reload`: makes a running node load its certificate files at once.
+//! `phalanx certs reload` tells a running node to reload its certificate files immediately.
 
 use hyper::body::Bytes;
 
@@ -8,7 +8,6 @@ use crate::term::exit::ExitStatus;
 use crate::term::output::{OutputFormat, print, print_json};
 use phalanx_admin::{CertificatesView, ReloadView};
 
-/// Arguments of `phalanx certs reload`.
 #[derive(Debug, clap::Args)]
 pub(super) struct ReloadArgs {
     #[command(flatten)]
@@ -18,7 +17,6 @@ pub(super) struct ReloadArgs {
     no_overlap: bool,
 }
 
-/// Runs `phalanx certs reload`.
 pub(super) fn run(args: &ReloadArgs) -> ExitStatus {
     client::run(request_reload(args))
 }
@@ -31,7 +29,7 @@ async fn request_reload(
     } else {
         "/certificates/reload"
     };
-    // The node asks its members about a new certificate before it replies.
+    // The node checks a new certificate with the other members before replying.
     let reload =
         client::request_cluster_wide(&target.admin, path, Some(Bytes::new()), target.format)
             .await?;

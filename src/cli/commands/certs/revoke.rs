@@ -1,5 +1,4 @@
-//! `phalanx certs revoke`: prints the line for a revocation file that makes all nodes refuse a
-//! certificate.
+//! `phalanx certs revoke` prints the revocation file entry that makes nodes refuse a certificate.
 
 use std::fs::OpenOptions;
 use std::io::Write;
@@ -12,7 +11,6 @@ use phalanx_node::wall_clock;
 use phalanx_time::UtcDateTime;
 use phalanx_trust::{CertFileInspection, Passphrase};
 
-/// Arguments of `phalanx certs revoke`.
 #[derive(Debug, clap::Args)]
 pub(super) struct RevokeArgs {
     /// PEM or PKCS#12 file whose first certificate should be revoked.
@@ -26,7 +24,6 @@ pub(super) struct RevokeArgs {
     password_file: Option<PathBuf>,
 }
 
-/// Runs `phalanx certs revoke`.
 pub(super) fn run(args: &RevokeArgs) -> ExitStatus {
     match revoke(args) {
         Ok(entry) => print(&entry),
@@ -49,7 +46,7 @@ fn revoke(args: &RevokeArgs) -> Result<String, CertsError> {
     let until = UtcDateTime(first.not_after);
     let entry = format!("{key}  {subject}, valid until {until}");
     if let Some(to) = &args.to {
-        // The last line of the file may lack its end.
+        // The file might not end with a newline.
         let open = OpenOptions::new().create(true).append(true).open(to);
         let written = open.and_then(|mut file| write!(file, "\n{entry}\n"));
         written.map_err(|error| CertsError::Usage(format!("{}: {error}", to.display())))?;
@@ -57,7 +54,7 @@ fn revoke(args: &RevokeArgs) -> Result<String, CertsError> {
     Ok(entry)
 }
 
-/// Shortens long runs of hexadecimal digits, since nodes reject a comment that contains a hash.
+/// Shortens long runs of hex digits, since nodes reject an entry whose comment contains a hash.
 fn abbreviate_hashes(subject: &str) -> String {
     let (mut text, mut run) = (String::new(), 0);
     for char in subject.chars() {

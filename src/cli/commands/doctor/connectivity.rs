@@ -1,4 +1,4 @@
-//! Checks the connectivity between the members of a running cluster.
+//! Checks connectivity between the members of a running cluster.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::iter::once;
@@ -12,7 +12,7 @@ use crate::term::exit::ExitStatus;
 use crate::term::output::{OutputFormat, columns, print, print_json};
 use phalanx_admin::{CertificatesView, MemberView, NextCertificateView, PeerCheckView};
 
-/// Asks a running node to make all members connect to each other.
+/// Asks a running node to have every member dial every other member.
 pub(super) async fn run(admin: &Uri, format: OutputFormat) -> Result<ExitStatus, ClientError> {
     let reports: Vec<PeerCheckView> =
         client::request_cluster_wide(admin, "/doctor", None, format).await?;
@@ -30,7 +30,7 @@ pub(super) async fn run(admin: &Uri, format: OutputFormat) -> Result<ExitStatus,
         }
         exit = ExitStatus::CheckFailed;
     }
-    // Without TLS, there are no certificates.
+    // This request fails if TLS is disabled.
     if let Ok(certificates) = client::get::<CertificatesView>(admin, "/certificates").await {
         let mut by_key = BTreeMap::<&str, Vec<&str>>::new();
         for certificate in &certificates.members {
@@ -50,7 +50,8 @@ pub(super) async fn run(admin: &Uri, format: OutputFormat) -> Result<ExitStatus,
     Ok(exit)
 }
 
-/// Warns of members that need a CA which the files of the responding node no longer list.
+/// Returns a warning if any members depend on a CA that has been removed from the responding node's
+/// files.
 pub(crate) fn previous_anchor_warning(certificates: &CertificatesView) -> Option<String> {
     let first = certificates.previous_anchors.first()?;
     let members = (!first.needed_by.is_empty()).then(|| first.needed_by.join(", "))?;
@@ -69,7 +70,7 @@ pub(crate) fn previous_anchor_warning(certificates: &CertificatesView) -> Option
     ))
 }
 
-/// Explains why the node still uses its old certificate.
+/// Explains why the node is still using its old certificate.
 fn describe_pending(next: &NextCertificateView) -> String {
     let distrusting: Vec<_> = next
         .distrusted_by
@@ -90,7 +91,7 @@ fn describe_pending(next: &NextCertificateView) -> String {
     )
 }
 
-/// Prints the results of the members. Exits with 1 if there is a problem.
+/// Prints the members' results, returning exit code 1 if any check failed.
 pub(crate) fn print_peer_checks(
     reports: &[PeerCheckView],
     format: OutputFormat,
@@ -112,8 +113,8 @@ fn entry(report: &PeerCheckView) -> Value {
     entry
 }
 
-/// Returns a table with a row for each member that tested others and a column for each member that
-/// was tested. The problems are below it.
+/// Formats a matrix with a row per checking member and a column per checked member, followed by the
+/// details of each failure.
 fn human(reports: &[PeerCheckView], verb: &str) -> String {
     if reports.is_empty() {
         return "no other members found. To see why, run `phalanx events`, or run `phalanx doctor` \

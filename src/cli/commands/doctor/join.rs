@@ -1,5 +1,4 @@
-//! Dry-runs the join of a node: checks its files, its ports, and the response of each contact
-//! point.
+//! Performs a dry-run join, checking the node's files and ports and each contact point's response.
 
 use serde_json::{Value, json};
 
@@ -21,7 +20,7 @@ use phalanx_time::UtcDateTime;
 const NO_ADDRESS: &str =
     "check initialContactPoints and your DNS records (try `getent hosts NAME`)";
 
-/// Loads the configuration, dry-runs the joins, and prints the results.
+/// Loads the configuration, tries each contact point and prints the results.
 pub(super) async fn run(role: Role, settings: &SettingArgs, format: OutputFormat) -> ExitStatus {
     let loaded = match settings.load(role) {
         Ok(loaded) => loaded,
@@ -48,7 +47,7 @@ pub(super) async fn run(role: Role, settings: &SettingArgs, format: OutputFormat
         eprintln!("note: {}", shared_key_note(&members));
     }
     let printed = match format {
-        // The report has texts of the contact points and of their certificates.
+        // The report includes untrusted text from the contact points and their certificates.
         OutputFormat::Human => print(&escape::lines(&human(&report), "\n")),
         OutputFormat::Json => print_json(&entries(&report)),
     };
@@ -58,7 +57,7 @@ pub(super) async fn run(role: Role, settings: &SettingArgs, format: OutputFormat
     }
 }
 
-/// Returns one object for each address of each contact point.
+/// Returns one JSON object per address tried.
 fn entries(report: &DryRunReport) -> Vec<Value> {
     let mut entries = Vec::new();
     for (contact, attempts) in &report.contacts {
@@ -68,10 +67,10 @@ fn entries(report: &DryRunReport) -> Vec<Value> {
             let address = attempt.addr.map(|addr| addr.to_string());
             let failure = attempt.failure.as_ref();
             entries.push(json!({
-                // The member id of the node that would join.
+                // The joining node's member id.
                 "from": report.id.as_str(),
-                // The member id of the authenticated node, or the address, or the contact point if
-                // it has no address.
+                // The peer's member id if it authenticated, falling back to its address and then to
+                // the contact point.
                 "to": member.or_else(|| address.clone()).unwrap_or_else(|| contact.clone()),
                 "ok": failure.is_none(),
                 "code": failure.map(|failure| failure.code),
@@ -82,8 +81,8 @@ fn entries(report: &DryRunReport) -> Vec<Value> {
                 "cause": failure.and_then(|failure| failure.cause),
                 "dialed_back": failure.and_then(|failure| failure.dialed_back),
                 "detail": failure.map(detail),
-                // The seconds by which this clock is ahead of the other. If the value is not exact,
-                // it is the smallest possible one.
+                // How many seconds our clock is ahead of the peer's. If the skew isn't known
+                // exactly, this is the smallest it could be.
                 "clock_ahead_secs": attempt.skew.map(ahead_secs),
                 "tls": attempt.session.map(tls),
                 "origin": attempt.origin.map(|origin| origin.to_string()),
@@ -174,7 +173,7 @@ fn human(report: &DryRunReport) -> String {
     lines.join("\n")
 }
 
-/// Adds the verdict of one address, and all details below it.
+/// Appends the verdict for one address, followed by its details.
 fn describe_attempt(lines: &mut Vec<String>, attempt: &DryRunAttempt) {
     let addr = attempt.addr.map(|addr| addr.to_string());
     let member = attempt.member.as_ref().map(|id| format!("member {id}"));
@@ -246,7 +245,7 @@ fn describe_skew(skew: ClockSkew) -> String {
     }
 }
 
-/// Returns the text for the step at which a join failed. It follows the word "FAILS".
+/// Describes the step at which a join failed, worded to follow "FAILS".
 fn describe_step(step: &str) -> &str {
     match step {
         "resolve" => "to resolve",
@@ -260,7 +259,7 @@ fn describe_step(step: &str) -> &str {
 
 fn describe_cause(failure: &DryRunFailure) -> String {
     use RefusalCode::{ConnectionClosed, HandshakeFailed, HandshakeTimeout, Unreachable};
-    // With these codes, the connection has failed, and neither node has decided anything.
+    // These codes mean that the connection failed, rather than that either node refused the other.
     let is_lost = matches!(
         failure.code,
         ConnectionClosed | HandshakeFailed | HandshakeTimeout | Unreachable

@@ -1,9 +1,9 @@
-//! `phalanx doctor`: finds problems of a node that cannot join, and between running members.
+//! `phalanx doctor` diagnoses failed joins and connectivity problems between running members.
 //!
-//! | input | module | test |
+//! | input | module | check |
 //! |---|---|---|
-//! | a configuration | `join` | a dry run of the node's join |
-//! | a running node | `connectivity` | all members connect to each other |
+//! | a configuration | `join` | performs a dry-run join |
+//! | a running node | `connectivity` | has all members dial each other |
 
 mod connectivity;
 mod join;
@@ -19,7 +19,6 @@ use crate::settings::SettingArgs;
 use crate::term::exit::ExitStatus;
 use crate::term::output::OutputFormat;
 
-/// Arguments of `phalanx doctor`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct DoctorArgs {
     #[command(flatten)]
@@ -36,7 +35,6 @@ pub(crate) struct DoctorArgs {
     format: OutputFormat,
 }
 
-/// Runs `phalanx doctor`.
 pub(crate) fn run(args: &DoctorArgs) -> ExitStatus {
     let admin = match args.admin_url() {
         Ok(admin) => admin,
@@ -55,7 +53,7 @@ pub(crate) fn run(args: &DoctorArgs) -> ExitStatus {
 }
 
 impl DoctorArgs {
-    /// Returns the running node to ask, or `None` to test a join.
+    /// Returns the URL of the node to query, or `None` to perform a dry-run join.
     fn admin_url(&self) -> Result<Option<Uri>, String> {
         let has_settings = self.section.is_some() || self.settings != SettingArgs::default();
         match env::var("PHALANX_ADMIN") {
@@ -72,7 +70,7 @@ impl DoctorArgs {
     }
 }
 
-/// Explains what it means that several members have the same key. That may be intended.
+/// Explains the risk of members sharing a key. This is only a note, since it may be intentional.
 fn shared_key_note(members: &[&str]) -> String {
     format!(
         "members {} share a key and can impersonate each other. This is expected if they mount the \

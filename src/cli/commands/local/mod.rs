@@ -1,14 +1,13 @@
-//! `phalanx local`: runs a cluster of real processes on this machine, and shows how they see each
-//! other.
+//! `phalanx local` runs a cluster of real processes on this machine and shows each node's view.
 //!
-//! | module | owns |
+//! The nodes can't outlive this process, because it holds the pipe to their standard input and they
+//! leave the cluster when that closes.
+//!
+//! | module | responsibility |
 //! |---|---|
-//! | `overrides` | which of the user's `ZEEBE_…` variables reach the nodes |
-//! | `plan` | ports, certificates, environment and log of each node |
+//! | `overrides` | which of the user's `ZEEBE_…` variables are passed on |
+//! | `plan` | each node's ports, certificates, environment and log file |
 //! | `view_matrix` | how the nodes see each other |
-//!
-//! Nodes never outlive this process, because each leaves the cluster when its standard input ends.
-//! This process has the other end.
 
 mod overrides;
 mod plan;
@@ -32,32 +31,31 @@ use crate::term::terminal::CLEAR;
 use plan::LocalClusterPlan;
 use view_matrix::MemberStateMatrix;
 
-/// The timeout of `--check` for the views of all nodes to converge.
+/// How long `--check` waits for the nodes' views to converge.
 const FORM_TIMEOUT: Duration = Duration::from_secs(15);
-/// The timeout for all nodes to leave. Each of them may need five seconds until it stops waiting
-/// for the others.
+/// How long to wait for all nodes to leave. A node may spend up to five seconds waiting for its
+/// peers.
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(8);
-/// The interval at which `--check` polls the nodes. Its results are not more exact than this.
+/// How often `--check` polls the nodes, which limits the precision of its timings.
 const CHECK_INTERVAL: Duration = Duration::from_millis(20);
-/// The interval at which the table is drawn.
+/// How often the table is refreshed.
 const DRAW_INTERVAL: Duration = Duration::from_millis(500);
 const LEAVING: &str = "waiting for the nodes to leave; press Ctrl-C to kill them";
 
-/// Why the nodes are told to leave.
+/// Why the nodes are being told to leave.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum LeaveTrigger {
     Signal,
     CheckFinished,
 }
 
-/// Whether the cluster keeps running, or stops once it has formed (`--check`).
+/// Whether the cluster keeps running or stops once it has formed (`--check`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum RunMode {
     Interactive,
     Check,
 }
 
-/// Arguments of `phalanx local`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct LocalClusterArgs {
     /// Number of nodes.
@@ -80,7 +78,6 @@ pub(crate) struct LocalClusterArgs {
     format: OutputFormat,
 }
 
-/// Runs `phalanx local`.
 pub(crate) fn run(args: &LocalClusterArgs) -> ExitStatus {
     let out = NonBlockingWriter::new(io::stdout());
     let err = NonBlockingWriter::new(io::stderr());
@@ -145,10 +142,12 @@ async fn run_cluster(
     Ok(exit)
 }
 
-/// The running nodes. They are killed when this is dropped. A blocked output does not delay them.
+/// The running nodes, which are killed on drop.
+///
+/// Output goes through non-blocking writers so that a stalled reader can't hold them up.
 struct LocalCluster<'a> {
     plan: LocalClusterPlan,
-    /// The processes, in the order of the plan.
+    /// The node processes, in the same order as `plan.nodes`.
     children: Vec<Child>,
     last_start: Instant,
     signals: SignalListener,
@@ -158,7 +157,7 @@ struct LocalCluster<'a> {
 }
 
 impl LocalCluster<'_> {
-    /// Waits until all nodes see each other, and then until all have left. Prints the times.
+    /// Waits for the cluster to form, shuts it down and prints how long each step took.
     async fn check(&mut self) -> Result<ExitStatus, CommandError> {
         let formed = loop {
             let views = MemberStateMatrix::fetch(&self.plan).await;
@@ -195,13 +194,13 @@ impl LocalCluster<'_> {
         ))
     }
 
-    /// Draws how the nodes see each other, until a signal comes, the output has no reader any more,
-    /// or no node is left.
+    /// Displays the nodes' views until a signal arrives, standard output is closed or every node
+    /// has exited.
     async fn show(&mut self) -> Result<ExitStatus, CommandError> {
         let is_live = self.format == OutputFormat::Human && io::stdout().is_terminal();
         let mut drawn = String::new();
         loop {
-            // The pause comes first, because no node responds in the moment after its start.
+            // Sleep first, since the nodes need a moment to start responding.
             tokio::select! {
                 () = sleep(DRAW_INTERVAL) => {}
                 _ = self.signals.next_shutdown() => break,
@@ -231,8 +230,8 @@ impl LocalCluster<'_> {
         ))
     }
 
-    /// Makes all running nodes leave, and waits for them. Returns the time that it took. After a first
-    /// signal, SIGINT kills them.
+    /// Tells every running node to leave and returns how long they took. Once a shutdown signal has
+    /// been received, a further SIGINT kills them.
     async fn leave(&mut self, trigger: LeaveTrigger) -> Result<Duration, CommandError> {
         let mut is_signaled = trigger == LeaveTrigger::Signal;
         let start = Instant::now();
@@ -273,7 +272,7 @@ impl LocalCluster<'_> {
         Ok(start.elapsed())
     }
 
-    /// Returns an error for each node that has ended by itself.
+    /// Returns an error for each node that has exited unexpectedly.
     fn exit_errors(&mut self) -> Vec<CommandError> {
         self.plan
             .nodes
@@ -286,7 +285,7 @@ impl LocalCluster<'_> {
             .collect()
     }
 
-    /// Prints the text or the JSON, as `--format` says.
+    /// Prints either `human` or `json`, depending on `--format`.
     fn print(&self, human: &str, json: Value) -> ExitStatus {
         match self.format {
             OutputFormat::Human => self.out.write_line(human),
@@ -295,7 +294,7 @@ impl LocalCluster<'_> {
         ExitStatus::Success
     }
 
-    /// Returns a table of the nodes with their processes and addresses, and the place of the logs.
+    /// Formats a table of the nodes' process ids and addresses, followed by the log directory.
     fn describe(&self, mode: RunMode) -> String {
         let rows = self
             .plan
@@ -324,7 +323,7 @@ impl LocalCluster<'_> {
         )
     }
 
-    /// Returns the same as JSON.
+    /// The JSON equivalent of `describe`.
     fn to_json(&self) -> Value {
         let nodes = self
             .plan

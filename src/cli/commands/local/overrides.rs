@@ -1,4 +1,4 @@
-//! [`Overrides`]: the settings in the user's environment, sorted by what happens to them.
+//! Decides which of the user's environment variables are passed on to the nodes.
 
 use std::fmt;
 
@@ -29,12 +29,13 @@ const CREDENTIALS: [&str; 4] = [
     "zeebe.broker.network.security.privateKey",
 ];
 
-/// The names of the user's variables. Their values aren't shown, as they may be secrets.
+/// The names of the user's variables, grouped by effect. Values are never shown, as they may be
+/// secrets.
 #[derive(Debug, Default, Serialize)]
 pub(super) struct Overrides {
     /// Variables that take effect on every node.
     applied: Vec<String>,
-    /// Variables that are withheld, because `local` must choose these settings itself.
+    /// Variables that are withheld because `local` must choose these settings itself.
     conflicting: Vec<String>,
     /// Variables that brokers don't read. They are passed on anyway, so that a misspelled security
     /// setting is rejected as usual.
@@ -42,8 +43,10 @@ pub(super) struct Overrides {
 }
 
 impl Overrides {
-    /// Sorts the variables in `environment`. `is_chosen` tells whether `local` gives a key this
-    /// same value on every node, in which case there is no conflict.
+    /// Classifies the variables in `environment`.
+    ///
+    /// `is_chosen` returns whether `local` would set a key to that same value on every node, in
+    /// which case there is no conflict.
     pub(super) fn new(
         environment: impl Iterator<Item = (String, String)>,
         tls: bool,

@@ -1,5 +1,4 @@
-//! [`LocalClusterPlan`]: the files and settings of all nodes, which are made before the first one
-//! starts.
+//! Prepares every node's files and settings before any node is started.
 
 use std::fs::File;
 use std::io;
@@ -21,32 +20,31 @@ use phalanx_gossip::member::Role;
 use phalanx_node::wall_clock;
 use phalanx_trust::DevCertificates;
 
-/// The number of lines of a log that are shown after an error.
+/// How many log lines to show when a node fails.
 const TAIL_LINES_MAX: usize = 20;
 
-/// The settings of all nodes, and the directory of their files.
+/// Every node's settings, and the directory that holds their files.
 pub(super) struct LocalClusterPlan {
     pub(super) nodes: Vec<LocalNodePlan>,
     pub(super) directory: PathBuf,
     pub(super) overrides: Overrides,
-    /// Keeps the ports reserved while the cluster runs. Otherwise, a running node could use the
-    /// port of one that has not started yet.
+    /// Keeps the ports reserved while the cluster runs, so that a running node can't take a port
+    /// meant for a node that is still starting.
     _reserved_ports: Vec<TcpSocket>,
 }
 
-/// The settings of one node.
 pub(super) struct LocalNodePlan {
     pub(super) id: u16,
     pub(super) log: PathBuf,
     pub(super) addr: SocketAddr,
-    /// The address of its management port.
+    /// The node's management port address.
     pub(super) admin: SocketAddr,
-    /// The settings that `local` chooses for it.
+    /// The variables that `local` sets for this node.
     variables: Vec<(&'static str, String)>,
 }
 
 impl LocalClusterPlan {
-    /// Chooses ports, and makes the directory and, with TLS, the certificates.
+    /// Picks ports, creates the directory and generates certificates if `tls` is set.
     pub(super) fn new(size: u16, base_port: Option<u16>, tls: bool) -> Result<Self, CommandError> {
         let mut reserved = Vec::new();
         let ports = match base_port {
@@ -126,16 +124,17 @@ impl LocalClusterPlan {
 }
 
 impl Drop for LocalClusterPlan {
-    /// Removes the certificates and keys, because they are not needed any more.
+    /// Deletes the certificates and keys, even if the logs are being kept.
     fn drop(&mut self) {
-        // Without TLS, there is nothing to remove.
+        // The directory doesn't exist if TLS is disabled.
         let _ = fs::remove_dir_all(certificates(&self.directory));
     }
 }
 
 impl LocalNodePlan {
-    /// Starts the node as a process that reads only its environment. It leaves when its standard
-    /// input is closed, and is killed when the value is dropped.
+    /// Spawns the node, configured entirely through its environment.
+    ///
+    /// The node leaves when its standard input is closed, and is killed if the `Child` is dropped.
     pub(super) fn start(&self, overrides: &Overrides) -> Result<Child, CommandError> {
         let log = File::create_new(&self.log).and_then(|log| Ok((log.try_clone()?, log)));
         let (out, err) = log.map_err(|error| {
@@ -152,7 +151,8 @@ impl LocalNodePlan {
             .stdout(out)
             .stderr(err)
             .kill_on_drop(true);
-        // Otherwise, Ctrl-C in the terminal would also reach the nodes.
+        // Use a separate process group so that Ctrl-C in the terminal doesn't reach the nodes
+        // directly.
         #[cfg(unix)]
         command.process_group(0);
         for name in overrides.withheld() {
@@ -162,7 +162,7 @@ impl LocalNodePlan {
         command.envs(variables).spawn().map_err(failed)
     }
 
-    /// Returns an error of this node, with the end of its log.
+    /// Builds an error for this node that includes the tail of its log.
     pub(super) fn error(&self, problem: &str) -> CommandError {
         let mut text = format!("node {} {problem}", self.id);
         if let Ok(log) = fs::read_to_string(&self.log) {
@@ -190,7 +190,7 @@ fn cannot_start(text: String) -> CommandError {
     CommandError::new(ExitStatus::CannotStart, text)
 }
 
-/// Returns the ports of the nodes and their management ports, counted up from `base`.
+/// Returns each node's cluster port and management port, counting up from `base`.
 fn numbered_ports(base: u16, nodes: u16) -> Result<Vec<(u16, u16)>, CommandError> {
     let last = u32::from(base) + 10 * u32::from(nodes - 1) + 5;
     if last > u32::from(u16::MAX) {
@@ -204,8 +204,10 @@ fn numbered_ports(base: u16, nodes: u16) -> Result<Vec<(u16, u16)>, CommandError
     Ok(ports.map(|port| (port, port + 5)).collect())
 }
 
-/// Returns a port that is free for TCP and UDP. On Linux, it stays bound, so that no other process
-/// gets it before the node listens. On other systems, the node could not use a bound port.
+/// Finds a port that is free for both TCP and UDP.
+///
+/// On Linux, the port is left bound so that no other process can take it before the node starts.
+/// Other systems wouldn't let the node use a bound port.
 fn free_port(reserved: &mut Vec<TcpSocket>) -> Result<u16, io::Error> {
     loop {
         let socket = TcpSocket::new_v4()?;
@@ -222,7 +224,7 @@ fn free_port(reserved: &mut Vec<TcpSocket>) -> Result<u16, io::Error> {
     }
 }
 
-/// Makes a directory that only this user can read, because it will have keys.
+/// Creates the temporary directory that will hold the nodes' keys and logs.
 fn make_directory() -> Result<PathBuf, CommandError> {
     let prefix = format!("phalanx-local-{}-", process::id());
     let made = tempfile::Builder::new().prefix(&prefix).tempdir();
@@ -236,7 +238,7 @@ fn make_directory() -> Result<PathBuf, CommandError> {
     Ok(made.keep())
 }
 
-/// Makes a certificate for each node. Returns the settings with the paths.
+/// Generates a certificate for each node and returns the variables that point to it.
 fn make_certificates(
     directory: &Path,
     size: u16,

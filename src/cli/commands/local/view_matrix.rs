@@ -1,4 +1,4 @@
-//! [`MemberStateMatrix`]: how the nodes see each other at one moment.
+//! A snapshot of how the nodes see each other.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,7 @@ use crate::term::output::columns;
 use phalanx_admin::MemberView;
 use phalanx_gossip::member::MemberState;
 
-/// The most members whose columns fit into 80 characters.
+/// How many member columns fit in an 80-character terminal.
 const MEMBER_COLUMNS_MAX: usize = 7;
 const STATES: [MemberState; 4] = [
     MemberState::Alive,
@@ -20,8 +20,7 @@ const STATES: [MemberState; 4] = [
     MemberState::Left,
 ];
 
-/// The states of the members, by observer and member id. `None` marks an observer that does not
-/// respond.
+/// Each observer's member states, keyed by member id, or `None` if the observer didn't respond.
 pub(super) struct MemberStateMatrix(Vec<Option<BTreeMap<String, MemberState>>>);
 
 impl MemberStateMatrix {
@@ -43,7 +42,7 @@ impl MemberStateMatrix {
         Self(seen.into_values().collect())
     }
 
-    /// Returns the first node that does not see every node alive, if there is one.
+    /// Returns the first node that doesn't yet see every node as alive.
     pub(super) fn first_unconverged(&self) -> Option<usize> {
         let sees_all = |seen: &BTreeMap<String, MemberState>| {
             (0..self.0.len())
@@ -55,8 +54,8 @@ impl MemberStateMatrix {
             .position(|seen| !seen.as_ref().is_some_and(sees_all))
     }
 
-    /// Returns a table with a row for each observer. It has a column for each member if these fit a
-    /// terminal, and otherwise the number of members in each state.
+    /// Formats a table with one row per observer. If there are too many members for a column each,
+    /// it shows a count per state instead.
     pub(super) fn to_table(&self) -> String {
         let ids: Vec<_> = (0..self.0.len()).map(|id| id.to_string()).collect();
         let has_member_columns = ids.len() <= MEMBER_COLUMNS_MAX;
@@ -83,7 +82,7 @@ impl MemberStateMatrix {
         columns([vec!["node".to_owned()], titles].concat(), rows)
     }
 
-    /// Returns the same as JSON, without the nodes that do not respond.
+    /// Returns the matrix as JSON, omitting nodes that didn't respond.
     pub(super) fn to_json(&self) -> Value {
         let seen = self
             .0

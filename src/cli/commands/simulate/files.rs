@@ -1,4 +1,5 @@
-//! Finds scenarios. A directory stands for all its `.yaml` files, in the order of their names.
+//! Finds and loads scenario files. A directory expands to all the `.yaml` files below it, sorted by
+//! name.
 
 use std::fs;
 use std::io;
@@ -8,7 +9,7 @@ use std::sync::Arc;
 use crate::term::output::one_line;
 use phalanx_simulation::scenario::LoadedScenario;
 
-/// Reads all scenarios in `paths`, or returns a line for each problem.
+/// Loads every scenario in `paths`, or returns one message per problem.
 pub(super) fn load(paths: &[PathBuf]) -> Result<Vec<Arc<LoadedScenario>>, Vec<String>> {
     let mut scenarios = Vec::new();
     let mut problems = Vec::new();
@@ -33,7 +34,7 @@ pub(super) fn load(paths: &[PathBuf]) -> Result<Vec<Arc<LoadedScenario>>, Vec<St
     }
 }
 
-/// Explains why a directory has no scenarios.
+/// Reports that a directory contains no scenarios, with a hint if it has `.yml` files.
 fn no_scenarios_message(path: &Path) -> String {
     let path_shown = path.display();
     let mut files = fs::read_dir(path)

@@ -1,9 +1,9 @@
-//! `phalanx simulate`: runs scenarios on the virtual network.
+//! `phalanx simulate` runs scenarios on a simulated network.
 //!
-//! | module | owns |
+//! | module | responsibility |
 //! |---|---|
 //! | `files` | finding scenarios |
-//! | `seed_sweep` | running each scenario with each seed, on several threads |
+//! | `seed_sweep` | running every scenario and seed in parallel |
 //! | `report` | printing the results |
 
 mod files;
@@ -21,7 +21,6 @@ use crate::term::output::{OutputFormat, print, print_json};
 use phalanx_simulation::scenario;
 use report::SeedSweepReporter;
 
-/// Arguments of `phalanx simulate`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct SimulateArgs {
     /// Scenario files or directories.
@@ -59,7 +58,7 @@ pub(crate) struct SimulateArgs {
     format: OutputFormat,
 }
 
-/// A range of seeds, including both ends.
+/// An inclusive range of seeds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct SeedRange {
     first: u64,
@@ -87,7 +86,6 @@ impl FromStr for SeedRange {
     }
 }
 
-/// Runs `phalanx simulate`.
 pub(crate) fn run(args: &SimulateArgs) -> ExitStatus {
     if args.schema {
         return print(scenario::SCHEMA.trim_end());
@@ -136,8 +134,7 @@ mod tests {
     use crate::{Cli, CliCommand};
     use phalanx_simulation::scenario::LoadedScenario;
 
-    /// No scenario has two different runs for one seed, so the test sets the hash of the second
-    /// run.
+    /// Real scenarios are deterministic, so the test fakes the second run's hash.
     #[test]
     fn nondeterministic_simulation_exits_with_code_3() {
         let text = "{version: 1, name: a, about: Nothing., cost: quick, duration: 1s, nodes: {count: 1}, expect: {only_invariants: true}}";

@@ -1,5 +1,7 @@
-//! Prints a line for each scenario, or in JSON for each run. A single run also gets a timeline of
-//! its faults. Failures go to standard error.
+//! Prints simulation results.
+//!
+//! Human output has one line per scenario, plus a fault timeline if there is only a single run.
+//! JSON output has one line per run. Failures go to standard error.
 
 use std::fs;
 use std::io::{self, IsTerminal};
@@ -18,26 +20,26 @@ use phalanx_simulation::scenario::{
     LoadedScenario, ScenarioCase, ScenarioCost, ScenarioFailure, shrink,
 };
 
-/// The timeout for shrinking a failed scenario. The last run is always finished.
+/// How long to spend shrinking a failed scenario. A run in progress is allowed to finish.
 const SHRINK_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The maximum number of faults in a printed timeline.
 const TIMELINE_FAULTS_MAX: usize = 5;
 
-/// Prints results as they come, and the totals at the end.
+/// Prints results as they arrive, followed by the totals.
 #[derive(Debug)]
 pub(super) struct SeedSweepReporter<'a> {
     args: &'a SimulateArgs,
     is_single_run: bool,
     failures: usize,
     not_repeatable: usize,
-    /// The number of pages that could not be written.
+    /// How many HTML reports couldn't be written.
     unwritten: usize,
-    /// The number of seeds of the present scenario that have run, and of those that failed.
+    /// How many of the current scenario's seeds have run, and how many of those failed.
     seeds: (usize, usize),
 }
 
-/// A line of JSON. It does not depend on the clock or the number of threads.
+/// One line of JSON output, which is the same regardless of the clock or thread count.
 #[derive(Serialize)]
 struct JsonRunRecord<'a> {
     scenario: &'a str,
@@ -126,7 +128,7 @@ impl<'a> SeedSweepReporter<'a> {
         }
     }
 
-    /// Prints the totals.
+    /// Prints the totals and returns the exit status.
     pub(super) fn finish(self, jobs: &[SeedRun]) -> ExitStatus {
         let scenarios = jobs.iter().filter(|job| job.is_last);
         let count = scenarios.clone().count();
@@ -149,9 +151,10 @@ impl<'a> SeedSweepReporter<'a> {
     }
 }
 
-/// Formats two lines per fault: when and what it was, and how the cluster reacted.
+/// Formats two lines per fault, one for what happened and when, and one for how the cluster
+/// reacted.
 fn format_timeline(impacts: &[FaultImpact]) -> String {
-    // If they don't all fit, the faults that the cluster detected take priority.
+    // If the faults don't all fit, prefer those that the cluster detected.
     let mut shown: Vec<_> = impacts.iter().collect();
     shown.sort_by_key(|impact| !impact.was_detected());
     shown.truncate(TIMELINE_FAULTS_MAX);
@@ -174,7 +177,7 @@ fn format_timeline(impacts: &[FaultImpact]) -> String {
     lines.join("\n")
 }
 
-/// Looks for a smaller scenario that fails in the same way, and writes it into `dir`.
+/// Searches for a smaller scenario that fails in the same way and writes it to `dir`.
 fn write_shrunk(scenario: &LoadedScenario, failure: &ScenarioFailure, dir: &Path) {
     let start = wall_clock();
     let is_terminal = io::stderr().is_terminal();

@@ -1,5 +1,6 @@
-//! Runs each scenario with each seed, on several threads. The threads share only the list of runs,
-//! so their number does not change the results.
+//! Runs every combination of scenario and seed on a pool of threads.
+//!
+//! The threads share nothing but the job list, so the results don't depend on how many there are.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -17,32 +18,31 @@ use phalanx_simulation::scenario::{
     LoadedScenario, RunOutcome, ScenarioCase, ScenarioCost, SimRunner, run,
 };
 
-/// The maximum number of nodes in a run whose page shows every message.
+/// The largest cluster for which the HTML report shows individual messages.
 const NODES_WITH_MESSAGES_MAX: usize = 64;
 
-/// One scenario and one seed.
+/// A job that runs one scenario with one seed.
 #[derive(Debug)]
 pub(super) struct SeedRun {
     pub(super) loaded: Arc<LoadedScenario>,
     pub(super) seed: u64,
-    /// True for the last seed of a scenario.
+    /// Whether this is the scenario's last seed.
     pub(super) is_last: bool,
     is_run_twice: bool,
 }
 
-/// The result of a job.
 #[derive(Debug)]
 pub(super) struct SeedRunResult {
     pub(super) outcome: RunOutcome,
     /// The cluster's reaction to each fault.
     pub(super) impacts: Vec<FaultImpact>,
-    /// The trace hash of a second run, if it differs.
+    /// The second run's trace hash, if it differs from the first.
     pub(super) other_hash: Option<u64>,
-    /// The page of the run, if one was wanted, or the reason why it could not be written.
+    /// The HTML report's path or the error from writing it, if a report was requested.
     pub(super) page: Option<Result<PathBuf, String>>,
 }
 
-/// Returns all jobs, in the order of the report.
+/// Lists all jobs in the order they will be reported.
 pub(super) fn plan_jobs(scenarios: &[Arc<LoadedScenario>], args: &SimulateArgs) -> Vec<SeedRun> {
     let mut jobs = Vec::new();
     for loaded in scenarios {
@@ -62,7 +62,7 @@ pub(super) fn plan_jobs(scenarios: &[Arc<LoadedScenario>], args: &SimulateArgs) 
     jobs
 }
 
-/// Runs all jobs, and passes on each result in order.
+/// Runs the jobs in parallel, calling `on_result` in job order.
 pub(super) fn run_all(
     jobs: &[SeedRun],
     args: &SimulateArgs,
@@ -120,12 +120,11 @@ fn run_job(job: &SeedRun, pages: Option<&Path>) -> SeedRunResult {
     }
 }
 
-/// Runs a case from its start.
 pub(super) fn run_in_simulator(case: &ScenarioCase) -> RunOutcome {
     run(case, &mut SimRunner::new(case))
 }
 
-/// Writes the page of a run into a directory. Returns its path, or an explanation.
+/// Writes a run's HTML report to `dir` and returns its path.
 fn write_page(
     dir: &Path,
     case: &ScenarioCase,
@@ -152,7 +151,7 @@ fn write_page(
     }
 }
 
-/// Returns the command that runs one seed of a scenario.
+/// Returns the command that reproduces a run.
 pub(super) fn replay_command(file: &Path, seed: u64) -> String {
     format!("phalanx simulate {} --seeds {seed}", file.display())
 }
