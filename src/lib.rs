@@ -1,8 +1,19 @@
 //! Cluster membership with SWIM failure detection and TLS 1.3 authentication.
 //!
-//! Every node is client and server at once. Either all TCP connections between nodes have TLS 1.3,
-//! or none has. A node with another setting is refused, and both sides log the reason. Nodes detect
-//! failures with SWIM and Lifeguard, and spread updates by UDP gossip.
+//! Phalanx lets a group of processes find each other, notice failures and exchange messages. Its
+//! design rests on four ideas:
+//!
+//! * **Every node is both client and server.** Nodes accept connections and dial out in the same
+//!   way, so there is no leader or coordinator to run.
+//! * **TLS is all or nothing.** Either every connection in the cluster uses TLS 1.3 or none does.
+//!   This is enforced at join time: a node with the wrong setting is refused, and both sides log
+//!   why.
+//! * **The certificate chain file doubles as the truststore.** A node presents the first
+//!   certificate in the file and trusts every certificate in it, so a chain and a private key are
+//!   all it needs.
+//! * **Topology spreads over plain UDP.** Nodes detect failures and gossip membership changes using
+//!   SWIM with the Lifeguard extensions. Datagrams never carry application data, and with TLS
+//!   enabled they are authenticated, though not encrypted.
 //!
 //! # A first cluster
 //!
@@ -10,42 +21,46 @@
 #![doc = include_str!("../examples/embed.rs")]
 //! ```
 //!
-//! `testing::node` is for tests and first steps. In production, use [`Node::builder`].
+//! The `testing::node` helper is meant for tests and experiments. In production, use
+//! [`Node::builder`].
 //!
-//! # The lifecycle of a node
+//! # Node lifecycle
 //!
-//! 1. [`Node::builder`] takes settings one by one, and [`Node::start`] takes a whole
-//!    [`NodeConfig`]. A [`StartError`] explains a problem with settings, files or ports. Nothing
-//!    was sent before.
-//! 2. The node joins in the background. [`Node::joined`] waits until it knows another member, or
-//!    has found none at its contact points. [`Node::wait_until`] waits for the members that you need.
-//! 3. [`Node::live`] returns the members to which you can give work, and [`Node::member_changes`]
-//!    follows them as they come and go. [`Node::events`] returns all events, and
-//!    [`Node::quorum`] the quorum status.
-//! 4. [`Node::messenger`] sends messages to other members and opens streams to them.
-//! 5. Call [`Node::leave`] last in `main`. It waits until the others know that this node has left.
+//! 1. Configure and start a node with [`Node::builder`], or pass a complete [`NodeConfig`] to
+//!    [`Node::start`]. Problems with settings, files or ports are returned as a [`StartError`]
+//!    before anything is sent.
+//! 2. The node joins the cluster in the background. [`Node::joined`] waits until it has found
+//!    another member or come up empty at its contact points, and [`Node::wait_until`] waits for the
+//!    specific members you need.
+//! 3. Use [`Node::live`] to list the members available for work, and [`Node::member_changes`] to
+//!    follow them as they come and go. [`Node::events`] reports everything that happens, and
+//!    [`Node::quorum`] tells you whether a majority is reachable.
+//! 4. Use [`Node::messenger`] to send messages and open streams to other members.
+//! 5. Call [`Node::leave`] at the end of `main`. It waits until the other members know that the
+//!    node has left.
 //!
-//! A member that does not ack a probe is first *suspect*. If it does not refute this in time, it is
-//! *dead*. A member that was only partitioned rejoins when the partition heals. Every death and
-//! every return is reported as an event.
+//! A member that fails to ack a probe becomes *suspect*, and is declared *dead* unless it refutes
+//! the suspicion in time. If it was only cut off, it rejoins once the partition heals. Every death
+//! and every return is reported as an event.
 //!
 //! # Metadata
 //!
-//! [`NodeBuilder::metadata`] and [`Node::set_metadata`] publish small values, such as a role, a
-//! zone or a port. All members can read them. With TLS, they are encrypted between members.
+//! A node can publish small values, such as its role, zone or service port, using
+//! [`NodeBuilder::metadata`] and [`Node::set_metadata`]. Every member can read them, and with TLS
+//! enabled they are encrypted in transit.
 //!
 //! # TLS
 //!
-//! **TLS is off by default**, as in Zeebe, and a node listens on all IPv4 addresses. Anybody who
-//! reaches its port can then join, read metadata and send messages. So give each node a certificate,
-//! unless you trust the whole network:
+//! As in Zeebe, **TLS is off by default** and nodes listen on all IPv4 addresses, so anyone who can
+//! reach the port can join, read metadata and send messages. Unless you trust the whole network,
+//! give each node a certificate:
 //!
 //! ```no_run
 //! # async fn example() -> Result<(), phalanx::StartError> {
 //! use phalanx::{Node, TlsConfig};
 //!
 //! let files = TlsConfig {
-//!     certificate_chain: "node1.pem".into(), // the node's certificate, then others that it trusts
+//!     certificate_chain: "node1.pem".into(), // the node's certificate, then those it trusts
 //!     private_key: "node1.key".into(),
 //!     ..TlsConfig::default()
 //! };
@@ -54,46 +69,47 @@
 //! # }
 //! ```
 //!
-//! Certificates from a secret manager go into [`TlsConfig::inline`]. Both peers authenticate before
-//! a connection carries data.
+//! With TLS enabled, both peers authenticate before a connection carries any data. If your
+//! certificates come from a secret manager rather than files, pass them in [`TlsConfig::inline`].
 //!
-//! # Without tokio
+//! # Using Phalanx without tokio
 //!
-//! `phalanx_protocol::membership::Membership` has the whole protocol as one state machine. It reads
-//! no clock, no socket and no source of randomness. Its package, `phalanx-protocol`, does not
-//! depend on tokio. `examples/bring_your_own_loop.rs` drives it.
+//! The whole protocol is a single state machine, `phalanx_protocol::membership::Membership`, which
+//! never touches a clock, a socket or a source of randomness. It lives in the `phalanx-protocol`
+//! package, which doesn't depend on tokio. See `examples/bring_your_own_loop.rs` for how to drive
+//! it.
 //!
-//! # Where to find a type
+//! # Finding your way around
 //!
-//! This page has the types that nearly every program uses. [`options`] and [`tls`] have further
-//! settings, [`errors`] has further errors, and [`members`] and [`messages`] have further types of
-//! events and counters.
+//! The crate root contains the types that almost every application needs. Less common settings are
+//! in [`options`] and [`tls`], other error types in [`errors`], and supporting types for events and
+//! statistics in [`members`] and [`messages`].
 //!
-//! # Features
+//! # Feature flags
 //!
-//! | feature | adds |
+//! | feature | enables |
 //! |---|---|
 //! | `admin` | the management port and its dashboard |
-//! | `compression` | messages and streams compressed with gzip or Snappy |
-//! | `config` | `config::load`: the daemon's YAML file and `ZEEBE_…` variables |
-//! | `http` | HTTP and gRPC by member id |
+//! | `compression` | message compression with gzip or Snappy |
+//! | `config` | `config::load`, which reads the daemon's YAML file and `ZEEBE_…` variables |
+//! | `http` | HTTP and gRPC between members, addressed by member id |
 //! | `messaging` | requests, one-way messages and byte streams between members |
-//! | `metrics` | metrics as values, as text, and in the registry of your program |
-//! | `pkcs12` | PKCS#12 files and encrypted private keys |
+//! | `metrics` | metrics as values, as Prometheus text or in your own registry |
+//! | `pkcs12` | PKCS#12 keystores and encrypted private keys |
 //! | `quic` | messages and streams over QUIC |
-//! | `simulation` | tests of your program on a simulated network, in virtual time |
-//! | `system-roots` | the trusted certificates of the operating system |
-//! | `testing` | clusters with TLS and new certificates, for tests |
+//! | `simulation` | testing your application on a simulated network, in virtual time |
+//! | `system-roots` | trusting the operating system's root certificates |
+//! | `testing` | test clusters with TLS and generated certificates |
 //!
-//! Only `messaging` is on by default. Without it, a node provides membership alone, and requests
-//! sent to it fail with [`RefusalCode::MessagingDisabled`]. The program
-//! `phalanx` is in the package `phalanx-cli`.
+//! Only `messaging` is enabled by default. Without it, a node provides membership alone, and
+//! requests sent to it fail with [`RefusalCode::MessagingDisabled`]. The `phalanx` binary is in a
+//! separate package, `phalanx-cli`.
 //!
 //! # For maintainers
 //!
-//! This package has only `src/testing.rs`. Everything else comes from the packages below `src`, and
-//! `ARCHITECTURE.md` is their map. The tests in `tests/it` use this package as its users do:
-//! `cargo test --test it`.
+//! Apart from `src/testing.rs`, this package only re-exports items from the packages under `src`,
+//! which are described in `ARCHITECTURE.md`. The tests in `tests/it` exercise it the way an
+//! application would. Run them with `cargo test --test it`.
 
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
@@ -138,7 +154,7 @@ pub use phalanx_node::http;
 #[cfg(feature = "testing")]
 pub mod testing;
 
-/// The management port, for programs that embed a node.
+/// Serving the management port from an application that embeds a node.
 #[cfg(feature = "admin")]
 pub mod admin {
     #[doc(inline)]
@@ -147,7 +163,7 @@ pub mod admin {
     pub use phalanx_config::{AdminConfig, AdminTlsConfig, ClientCertConfig, MetricsPort};
 }
 
-/// Loading the daemon's YAML file and `ZEEBE_…` environment variables.
+/// Loading settings from the daemon's YAML file and `ZEEBE_…` environment variables.
 #[cfg(feature = "config")]
 pub mod config {
     #[doc(inline)]
@@ -156,7 +172,8 @@ pub mod config {
 
 /// Less common error types.
 ///
-/// [`StartError`], [`NodeStopped`], [`MessageError`] and [`HandlerError`] are on the first page.
+/// The common ones, [`StartError`], [`NodeStopped`], [`MessageError`] and [`HandlerError`], are at
+/// the crate root.
 pub mod errors {
     #[doc(inline)]
     pub use phalanx_gossip::member::{ContactPointError, MemberIdError, MetadataError};
@@ -174,7 +191,7 @@ pub mod errors {
     use crate::*;
 }
 
-/// Details of members and connections, and receivers for changes in the cluster.
+/// Types that describe members and connections, and receivers for following cluster changes.
 pub mod members {
     #[doc(inline)]
     pub use phalanx_gossip::member::{Generation, MemberRecord, Metadata, Role};
@@ -188,7 +205,7 @@ pub mod members {
     pub use phalanx_protocol::membership::{LiveChange, MemberMetadata};
 }
 
-/// The halves of a byte stream, the outcomes of a broadcast, and counters of messages and streams.
+/// Byte stream halves, broadcast results and messaging statistics.
 #[cfg(feature = "messaging")]
 pub mod messages {
     #[doc(inline)]
@@ -197,8 +214,9 @@ pub mod messages {
     pub use phalanx_node::{MemberResults, MessagingStats};
 }
 
-/// The measurements of a node, for Prometheus and others: [`Node::metrics`],
-/// [`Node::metrics_text`] and [`Node::collector`].
+/// Metrics for Prometheus and other monitoring systems.
+///
+/// Start with [`Node::metrics`], [`Node::metrics_text`] or [`Node::collector`].
 #[cfg(feature = "metrics")]
 pub mod metrics {
     #[cfg(doc)]
@@ -207,7 +225,7 @@ pub mod metrics {
     pub use phalanx_node::metrics::{CONTENT_TYPE, Metric, MetricValue, PrometheusCollector};
 }
 
-/// The types and limits of the settings in [`NodeConfig`] and [`MessagingConfig`].
+/// Types, defaults and limits used in [`NodeConfig`] and [`MessagingConfig`].
 pub mod options {
     #[cfg(doc)]
     use crate::*;
@@ -231,8 +249,9 @@ pub mod options {
     pub use phalanx_protocol::membership::{CertExpiryPolicy, DialBackPolicy};
 }
 
-/// Tests of your program on a simulated network, in virtual time:
-/// [`for_each_seed`](simulation::for_each_seed).
+/// Testing your application on a simulated network, in virtual time.
+///
+/// Start with [`for_each_seed`](simulation::for_each_seed).
 #[cfg(feature = "simulation")]
 pub mod simulation {
     #[doc(inline)]
@@ -242,7 +261,7 @@ pub mod simulation {
     };
 }
 
-/// The types of the settings in [`TlsConfig`], and the encryption of connections.
+/// Types used in [`TlsConfig`], along with reload results and negotiated TLS parameters.
 pub mod tls {
     #[cfg(doc)]
     use crate::TlsConfig;

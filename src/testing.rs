@@ -1,8 +1,8 @@
-//! Clusters for tests, with newly created certificates.
+//! Ready-made clusters for your tests.
 //!
-//! The nodes run in the process of the test. Everything else is as in production: sockets on
-//! loopback, TLS 1.3 and the whole protocol. Only the timings are shorter ([`SwimConfig::local`]),
-//! so that a test sees a death within a second.
+//! The nodes run inside the test process, but otherwise work as they do in production: they speak
+//! the full protocol over loopback sockets, using TLS 1.3 with freshly generated certificates. Only
+//! the timings are shorter ([`SwimConfig::local`]), so a failed node is detected within a second.
 //!
 //! ```toml
 //! [dev-dependencies]
@@ -18,9 +18,9 @@
 //! }
 //! ```
 //!
-//! # One more node
+//! # Adding a node
 //!
-//! [`node`] returns the builder of a node that may join all clusters of this module in the same
+//! [`node`] returns a builder whose certificate is accepted by every test cluster in the same
 //! process:
 //!
 //! ```
@@ -47,21 +47,22 @@ use crate::{MemberId, MemberState, Node, NodeBuilder};
 use phalanx_node::wall_clock;
 use phalanx_trust::DevCertificates;
 
-/// The CA that issues all certificates of this module, in this process.
+/// The CA shared by all test nodes in this process.
 static CERTIFICATES: LazyLock<DevCertificates> = LazyLock::new(|| {
     DevCertificates::new(wall_clock()).expect("failed to generate test certificates")
 });
 
-/// The timeout for the views of all nodes to converge. Only a fault or a stopped node takes so
-/// long.
+/// How long to wait for views to converge. A healthy cluster never comes close to this.
 const CONVERGE_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Starts a cluster of this many nodes over TLS on loopback, and returns when they all know each
-/// other. Their ids are `1`, `2` and so on, in this order.
+/// Starts a cluster of `count` nodes on loopback, with TLS enabled, and waits until they all see
+/// each other.
+///
+/// The nodes are returned in order, with the ids `1`, `2` and so on.
 ///
 /// # Panics
 ///
-/// If a node does not start, or they do not find each other within 30 s.
+/// Panics if a node fails to start, or if the nodes don't find each other within 30 s.
 pub async fn cluster(count: usize) -> Vec<Node> {
     let mut nodes: Vec<Node> = Vec::with_capacity(count);
     for number in 1..=count {
@@ -75,12 +76,14 @@ pub async fn cluster(count: usize) -> Vec<Node> {
     nodes
 }
 
-/// Returns the builder of one node: with TLS, on a free port of 127.0.0.1, and with the timings of
-/// [`SwimConfig::local`]. You can change the builder before you start the node.
+/// Returns a builder for a single test node.
+///
+/// The node uses TLS, a free port on 127.0.0.1 and the timings from [`SwimConfig::local`]. You can
+/// override any of these before starting it.
 ///
 /// # Panics
 ///
-/// If the id is not a member id.
+/// Panics if `id` is not a valid member id.
 pub fn node(id: impl ToString) -> NodeBuilder {
     let id = id.to_string();
     let certificate = CERTIFICATES.tls_config(&id);
@@ -91,11 +94,12 @@ pub fn node(id: impl ToString) -> NodeBuilder {
         .tls(certificate.expect("the member id must be valid in a certificate"))
 }
 
-/// Waits until each of these nodes sees all others alive.
+/// Waits until every node in `nodes` sees all the others as alive.
 ///
 /// # Panics
 ///
-/// If that takes longer than 30 s, or a node has ended. The text names both members.
+/// Panics if a node stops, or if it takes more than 30 s to see another member. The timeout message
+/// names both members.
 pub async fn wait_converged(nodes: &[impl Borrow<Node>]) {
     let nodes: Vec<&Node> = nodes.iter().map(Borrow::borrow).collect();
     let ids: Vec<MemberId> = nodes.iter().map(|node| node.id().clone()).collect();
@@ -121,7 +125,7 @@ pub async fn wait_converged(nodes: &[impl Borrow<Node>]) {
     }
 }
 
-/// These tests run on the real clock, because real sockets are what this module provides.
+/// These tests use the real clock, since providing real sockets is the point of this module.
 #[cfg(test)]
 mod tests {
     use std::thread;
@@ -171,7 +175,7 @@ mod tests {
         nodes[1].abort().await;
         wait_for_death(&mut events).await;
 
-        // A process that hangs keeps its sockets open, so only its silence shows the fault.
+        // A hung process keeps its sockets open, so it can only be detected by its silence.
         let (hang, hangs) = oneshot::channel::<()>();
         let addr = nodes[0].addr();
         let process = thread::spawn(move || {
