@@ -1,9 +1,10 @@
-//! Two members without tokio, sockets or a clock. The loop of this program drives the state
-//! machine.
+//! Drives the membership state machine from a hand-written event loop, with no tokio, sockets or
+//! clock.
 //!
-//! The network is a queue here, and the time is a number that jumps to the next deadline. A real
-//! program has sockets and a clock instead, and sends the bytes of `Frame::encode` over its
-//! connections. The inputs and outputs of the state machine are the same.
+//! Two members exchange messages through a queue, and time is a counter that jumps to the next
+//! deadline. A real application would use sockets and a clock, writing the output of
+//! `Frame::encode` to its connections, but the state machine's inputs and outputs would be the
+//! same.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::error::Error;
@@ -44,8 +45,7 @@ fn main() -> Result<(), Box<dyn Error>> {
 struct MemberHost {
     addr: SocketAddr,
     core: Membership,
-    /// For each connection, the host at the other end, and the id that this host uses for the
-    /// connection.
+    /// Maps each connection to the peer host and the peer's own id for that connection.
     links: BTreeMap<LinkId, (usize, LinkId)>,
     accepted: u64,
     wakeup: Option<Timestamp>,
@@ -58,7 +58,7 @@ impl MemberHost {
     }
 }
 
-/// An input of a host.
+/// An input waiting to be delivered to a host.
 enum HostInput {
     Datagram(Vec<u8>),
     Port(u64, PortState),
@@ -103,7 +103,7 @@ impl EventLoop {
             voters: Vec::new(),
             messaging: false,
         };
-        // A real program takes 32 random bytes from the operating system.
+        // In production, take 32 random bytes from the operating system instead.
         let seed = RngSeed::new([number; 32]);
         self.hosts.push(MemberHost {
             addr,
@@ -120,7 +120,8 @@ impl EventLoop {
         self.drain(host);
     }
 
-    /// Handles all inputs. If there are none, the time jumps to the next deadline.
+    /// Delivers inputs until `is_done` returns true, skipping to the next deadline whenever the
+    /// queue is empty.
     fn run_until(&mut self, is_done: impl Fn(&Self) -> bool) {
         while !is_done(self) {
             match self.inputs.pop_front() {
@@ -134,8 +135,8 @@ impl EventLoop {
         let core = &mut self.hosts[host].core;
         let now = self.now;
         match input {
-            // A real program ignores a datagram that cannot be decoded, and closes a connection
-            // after a frame that breaks the protocol.
+            // In production, ignore malformed datagrams, but close the connection if a frame
+            // violates the protocol.
             HostInput::Datagram(payload) => drop(core.handle_datagram(now, &payload)),
             HostInput::Frame(link, frame) => drop(core.handle_frame(now, link, frame)),
             HostInput::Link(link, change) => core.handle_link(now, link, change),
@@ -154,7 +155,7 @@ impl EventLoop {
         self.command(host, Membership::handle_timeout);
     }
 
-    /// Handles all outputs of a host.
+    /// Acts on a host's outputs until the state machine asks to wait.
     fn drain(&mut self, host: usize) {
         loop {
             match self.hosts[host].core.poll_output() {
@@ -224,8 +225,8 @@ impl EventLoop {
     fn connect(&mut self, host: usize, link: LinkId, addr: SocketAddr) {
         let peer = self.host_at(addr).expect("everybody is up");
         self.hosts[peer].accepted += 1;
-        // The side that connects has chosen the id of its end. For the side that accepts, the loop
-        // chooses it.
+        // The state machine assigns ids to outgoing connections, while the event loop assigns them
+        // to incoming connections.
         let peer_link = LinkId::accepted(self.hosts[peer].accepted);
         for (host, link, peer, peer_link, side) in [
             (host, link, peer, peer_link, ConnectionSide::Dialer),

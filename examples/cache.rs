@@ -1,13 +1,20 @@
-//! A cache in the memory of all members. Each key is with the member that owns it, and every member
-//! serves requests for all keys. Members may join and leave at any time, and no write is lost.
+//! A distributed in-memory cache.
 //!
-//! * A new member waits until all members know it, and then until they have handed over its keys.
-//! * A member drains before it leaves. From then on it accepts no writes, and hands its keys over.
-//! * A crash loses the keys of one member. `LiveView::owners` returns the members that would store
-//!   replicas.
-//! * If a member returns after a partition, a pause or a crash, the cache is cleared. Its keys may
-//!   have had two owners, and nobody knows whose value is newer. This needs a member that has seen
-//!   it disappear. If all of them have left meanwhile, its old values stay.
+//! Each key is stored on the member that owns it, but any member can serve a request for any key.
+//! Members can join and leave at any time without losing writes:
+//!
+//! * A new member waits until the whole cluster knows about it, and then for its keys to be handed
+//!   over.
+//! * A departing member drains first, which stops it from accepting writes, and then hands over its
+//!   keys.
+//!
+//! Failures do lose data:
+//!
+//! * A member's keys are lost if it crashes. To add replication, use `LiveView::owners` to choose
+//!   the replicas.
+//! * The cache is cleared when a member returns after a partition, pause or crash, because its keys
+//!   may have had two owners and there is no telling which value is newer. This relies on a member
+//!   that saw it disappear, so stale values survive if all of those members have since left.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -23,15 +30,15 @@ use tokio::time::{sleep, timeout};
 type BoxError = Box<dyn std::error::Error + Send + Sync>;
 
 const TIMEOUT: Duration = Duration::from_secs(10);
-/// A member that starts during a partition waits until that heals, or the other side is dead.
+/// Long enough for a member that starts during a partition, which has to wait until the partition
+/// heals or the other side is declared dead.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(60);
-/// The delay before a retry. Retries are needed because the views of two members can differ for a
-/// moment.
+/// The delay between retries, which are needed because members' views can briefly disagree.
 const RETRY_DELAY: Duration = Duration::from_millis(5);
 
 #[cfg(test)]
 thread_local! {
-    /// Takes the fix of the tutorial out, so that a test can show that it finds the bug.
+    /// Reintroduces the bug from the chaos test tutorial, so a test can check that it gets caught.
     pub(crate) static HAS_BUG: std::cell::Cell<bool> = const { std::cell::Cell::new(false) };
 }
 
@@ -45,7 +52,7 @@ impl Cache {
         node.joined().await?;
         let version = node.set_metadata("cache", "here").await?;
         node.wait_metadata_propagated(version, JOIN_TIMEOUT).await?;
-        // Until it has every member's metadata, this node would claim some of their keys.
+        // Wait for every member's metadata, or this node would claim keys that belong to them.
         let is_missing = |member: &Member| {
             member.state().is_live()
                 && !member.is_leaving()
@@ -79,8 +86,8 @@ impl Cache {
         self.node.leave(TIMEOUT).await;
     }
 
-    /// Returns the value of a key, or an empty text if there is none. If `new` is given, it becomes
-    /// the value first.
+    /// Returns a key's value, or an empty string if it isn't set. If `new` is given, it is stored
+    /// first.
     pub(crate) async fn access(&self, key: &str, new: Option<&str>) -> Result<String, BoxError> {
         let messenger = self.node.messenger();
         let payload = serde_json::to_vec(&(key, new))?;
@@ -103,7 +110,7 @@ impl Cache {
                 self.handle_transfer(serde_json::from_slice(payload)?)
                     .await?
             }
-            // The task goes on even if the caller cancels its request.
+            // Spawn a task so that the handover continues even if the caller cancels its request.
             _ => tokio::spawn(self.hand_over()).await?,
         }
         Ok(String::new())
@@ -115,7 +122,7 @@ impl Cache {
     ) -> Result<String, HandlerError> {
         let live = self.live();
         if !self.entries.lock().await.contains_key(&key) {
-            // A draining member may still have it.
+            // The key may still be on a draining member.
             self.request_others("hand over", &live).await;
         }
         let mut entries = self.entries.lock().await;
@@ -127,7 +134,7 @@ impl Cache {
     }
 
     async fn handle_transfer(&self, entries: BTreeMap<String, String>) -> Result<(), HandlerError> {
-        // Two members that hand over to each other must not wait for each other for ever.
+        // The timeout avoids a deadlock when two members hand over keys to each other.
         let mut local = timeout(RETRY_DELAY * 2, self.entries.lock()).await?;
         if !entries.keys().all(|key| self.owns(key)) {
             return Err("another member owns them".into());
@@ -145,7 +152,7 @@ impl Cache {
         self.live().owner(key).map(LiveMember::id) == Some(self.node.id())
     }
 
-    /// Clears the cache whenever a member returns that had disappeared without draining.
+    /// Clears the cache whenever a member comes back after disappearing without draining.
     async fn clear_after_returns(self: Arc<Self>) {
         let mut views = self.node.watch();
         let mut before = self.live();
@@ -178,10 +185,11 @@ impl Cache {
         self.request_others("clear", &LiveView::default()).await;
     }
 
-    /// Repeats a request until all other members that are not in `except` have handled it.
+    /// Sends a request to every other member not in `except`, retrying until all of them have
+    /// handled it.
     async fn request_others(&self, subject: &str, except: &LiveView) {
         let is_target = |member: &&Member| except.get(member.id()).is_none();
-        // A member that leaves has handed over what it had.
+        // A member that is leaving has already handed over its keys.
         let is_done = |reply: &_| {
             matches!(
                 reply,

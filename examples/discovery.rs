@@ -10,7 +10,7 @@ use phalanx::{LiveView, MemberId, Node, Request};
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Stands in for a database table, or for the API of a cloud.
+/// Stands in for a database table or a cloud provider's API.
 type AddressRegistry = Arc<Mutex<Vec<String>>>;
 
 #[tokio::main]
@@ -82,7 +82,7 @@ pub(crate) async fn run() -> Result<Vec<String>, Box<dyn Error>> {
     Ok(lines)
 }
 
-/// Gives the addresses in the registry to a node, until it stops.
+/// Polls the registry and updates the node's contact points until the node stops.
 async fn discover(node: Node, registry: AddressRegistry) {
     loop {
         let addrs = registry.lock().expect("no holder panics").clone();
@@ -96,7 +96,7 @@ async fn discover(node: Node, registry: AddressRegistry) {
     }
 }
 
-/// Returns up to `count` members for a key, each in another zone.
+/// Picks up to `count` members to store a key, each in a different zone.
 fn replicas<'a>(live: &'a LiveView, key: &str, count: usize) -> Vec<&'a MemberId> {
     let mut zones = BTreeSet::new();
     let ranked = live.owners(key, live.len()).into_iter();

@@ -1,4 +1,4 @@
-//! Three nodes over TLS find each other, and leave.
+//! Three nodes form a cluster over TLS, then leave it.
 
 use phalanx::testing::node;
 

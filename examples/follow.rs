@@ -32,7 +32,8 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     Ok(())
 }
 
-/// Leaves on Ctrl-C or SIGTERM, which is how Docker, systemd and Kubernetes stop a process.
+/// Leaves the cluster on Ctrl-C or on SIGTERM, the signal that Docker, systemd and Kubernetes use
+/// to stop a process.
 fn leave_on_signal(node: Node) -> std::io::Result<()> {
     #[cfg(unix)]
     let (mut interrupt, mut terminate) = {

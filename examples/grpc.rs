@@ -1,4 +1,5 @@
-//! A gRPC service that members call by member id, without a port or a certificate of its own.
+//! Serves gRPC over Phalanx. Clients address the service by member id, and it needs no port or
+//! certificate of its own.
 
 use std::error::Error;
 
@@ -6,17 +7,17 @@ use phalanx::{Node, testing};
 use tonic::transport::{Endpoint, Server};
 use tonic_health::pb::{HealthCheckRequest, health_client::HealthClient};
 
-/// Calls member 1 from member 2, and returns the response.
+/// Calls member 1 from member 2 and returns the response.
 pub(crate) async fn run(nodes: &[Node]) -> Result<String, Box<dyn Error + Send + Sync>> {
-    // Any service of tonic works. This one already has generated code, so the example needs no
-    // `protoc`.
+    // Any tonic service will work. The health service comes with its code already generated, so
+    // this example builds without `protoc`.
     let (_reporter, service) = tonic_health::server::health_reporter();
     let server = Server::builder().add_service(service);
     let listener = nodes[0].messenger().listener("grpc");
     let leaving = listener.leaving();
     tokio::spawn(server.serve_with_incoming_shutdown(listener, leaving));
 
-    // The host of the URI is the member id.
+    // The URI's host is the member id.
     let connector = nodes[1].messenger().connector("grpc");
     let endpoint = Endpoint::from_static("http://1");
     let mut client = HealthClient::new(endpoint.connect_with_connector(connector).await?);

@@ -1,4 +1,5 @@
-//! An axum router that members call by member id, without a port or a certificate of its own.
+//! Serves an axum router over Phalanx. Clients address it by member id, and it needs no port or
+//! certificate of its own.
 
 use std::error::Error;
 
@@ -6,9 +7,10 @@ use axum::body::{Body, to_bytes};
 use axum::{Router, extract::ConnectInfo, routing::get};
 use phalanx::{Node, http::HttpPeer, testing};
 
-/// Calls member 1 from member 2, and returns the response.
+/// Calls member 1 from member 2 and returns the response.
 pub(crate) async fn run(nodes: &[Node]) -> Result<String, Box<dyn Error + Send + Sync>> {
-    // `ConnectInfo` has the member that calls. Routers that do not need it are served directly.
+    // `ConnectInfo` identifies the calling member. If you don't need that, pass the router straight
+    // to `axum::serve`.
     let hello = async |ConnectInfo(peer): ConnectInfo<HttpPeer>| format!("hello, member {peer}");
     let router = Router::new().route("/hello", get(hello));
     let service = router.into_make_service_with_connect_info::<HttpPeer>();
@@ -18,7 +20,7 @@ pub(crate) async fn run(nodes: &[Node]) -> Result<String, Box<dyn Error + Send +
     let server = axum::serve(listener, service).with_graceful_shutdown(leaving);
     tokio::spawn(server.into_future());
 
-    // The host of the URI is the member id.
+    // The URI's host is the member id.
     let client = nodes[1].messenger().http_client("http");
     let response = client.get("http://1/hello".parse()?).await?;
     let body = to_bytes(Body::new(response.into_body()), usize::MAX).await?;

@@ -1,5 +1,7 @@
-//! Three nodes in one process, over TLS with development certificates. They exchange a request and
-//! its reply, a message without a reply, a stream and a typed request.
+//! Shows four ways for members to communicate: a request and reply, a one-way message, a byte
+//! stream and a typed request.
+//!
+//! The three nodes run in one process and use TLS with development certificates.
 
 use std::error::Error;
 use std::sync::Arc;
@@ -30,7 +32,7 @@ async fn exchange_messages(
     two: &Node,
     three: &Node,
 ) -> Result<Vec<String>, Box<dyn Error>> {
-    // The handler gets the state, and the request has its sender.
+    // The handler receives the shared state along with the request, which identifies its sender.
     let total = Arc::new(AtomicI64::new(40));
     let adding = two.messenger();
     let _adds = adding.handle_with("add", total, async |total, request| {
@@ -46,7 +48,7 @@ async fn exchange_messages(
         failed.expect_err("that is no number").to_string(),
     ];
 
-    // A message without a reply. When `send` returns, the handler has the message.
+    // A one-way message has no reply. `send` returns once the receiver has accepted it.
     let (sender, mut received) = mpsc::unbounded_channel();
     let receiver = three.messenger();
     let _news = receiver.handle_with("news", sender, async |sender, request| {
@@ -57,7 +59,7 @@ async fn exchange_messages(
     let news = received.recv().await.ok_or("nothing was heard")?;
     results.push(String::from_utf8(news.to_vec())?);
 
-    // A stream carries bytes in order, in both directions, as long as you like.
+    // A stream is an ordered, bidirectional flow of bytes that can stay open as long as you like.
     let _log = receiver.handle_streams("log", async |stream| {
         let mut stream = stream.accept();
         let mut log = String::new();
@@ -75,7 +77,7 @@ async fn exchange_messages(
     log.read_to_string(&mut summary).await?;
     results.push(summary);
 
-    // Typed messages are a thin layer on top.
+    // Typed requests only take a thin wrapper. See `call` and `serve` below.
     let sum = |numbers: Vec<i64>| async move { Ok(numbers.iter().sum::<i64>()) };
     let _sum = serve(&three.messenger(), "sum", sum);
     let sum: i64 = call(&one.messenger(), three.id(), "sum", &[1, 2, 3]).await?;

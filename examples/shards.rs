@@ -1,16 +1,18 @@
-//! Twelve shards on five nodes. Each shard belongs to one node at a time, and the work continues
-//! wherever a majority of the nodes can reach each other. An isolated node learns from its quorum
-//! status that it should stop.
+//! Distributes twelve shards across five nodes using leases.
 //!
-//! Without arguments, this program tests itself on a simulated network: many runs, each with a
-//! pause and a partition. First it shows that the test finds a bug.
+//! Each shard has at most one owner at a time, and work continues as long as a majority of the
+//! nodes can reach each other. An isolated node learns from its quorum status that it should stop.
+//!
+//! When run without arguments, the example tests itself on a simulated network, putting the cluster
+//! through a pause and a partition for each of many seeds. It first runs a deliberately buggy
+//! variant to show that the test catches the bug.
 //!
 //! ```sh
 //! cargo run --example shards
 //! ```
 //!
-//! With a number from 1 to 5, it is one of five real nodes. Start all five, and then stop some of
-//! them:
+//! Pass a number from 1 to 5 to run a real node instead. Try starting all five and then stopping
+//! some of them:
 //!
 //! ```sh
 //! for node in 1 2 3 4 5; do cargo run --example shards -- $node & done
@@ -29,13 +31,11 @@ use tokio::time::{Instant, sleep};
 
 type BoxError = Box<dyn Error + Send + Sync>;
 
-/// The number of shards.
 pub(crate) const SHARDS: u8 = 12;
-/// The number of nodes. Each node knows it, because more than half of them decide.
+/// The cluster size, which every node must know in order to recognise a majority.
 pub(crate) const NODES: u16 = 5;
-/// The time for which a node holds a shard, unless it renews the lease.
+/// How long a lease lasts unless it is renewed.
 const LEASE: Duration = Duration::from_secs(3);
-/// The time between two attempts to renew.
 const RENEW_INTERVAL: Duration = Duration::from_millis(500);
 /// How long a job's previous owner may take to notice that it has lost the job.
 const TAKEOVER_DELAY: Duration = Duration::from_secs(5);
@@ -50,19 +50,19 @@ pub(crate) enum Variant {
     Buggy,
 }
 
-/// The work of one node for the shards.
+/// Acquires shard leases for one node and grants the leases that members request from it.
 pub(crate) struct ShardWorker {
     node: Node,
     variant: Variant,
     started: Instant,
-    /// For each shard, the member to which this node has granted it, and the end of the grant.
+    /// The leases this node has granted, with each shard's holder and expiry time.
     granted: Mutex<BTreeMap<u8, (MemberId, Instant)>>,
-    /// For each shard that a majority has granted to this node, the end of the lease.
+    /// The expiry time of each lease that a majority has granted to this node.
     leases: Mutex<BTreeMap<u8, Instant>>,
 }
 
 impl ShardWorker {
-    /// Starts the work on a node.
+    /// Registers the lease handler and starts acquiring leases in the background.
     pub(crate) fn join(node: Node, variant: Variant) -> Arc<Self> {
         let messenger = node.messenger();
         let shards = Arc::new(Self {
@@ -79,8 +79,8 @@ impl ShardWorker {
         shards
     }
 
-    /// Returns the shards that this node holds now, each with the time until which it surely holds
-    /// it.
+    /// Returns the shards this node currently holds, each with the time until which its lease is
+    /// guaranteed.
     pub(crate) fn leases(&self) -> BTreeMap<u8, Instant> {
         let mut leases = self
             .leases
@@ -110,14 +110,14 @@ impl ShardWorker {
 
     async fn renew(self: &Arc<Self>) {
         loop {
-            // A member that does not reply must not delay the next round.
+            // Spawn each round so that an unresponsive member can't delay the next.
             tokio::spawn(self.clone().request_leases());
             sleep(RENEW_INTERVAL).await;
         }
     }
 
-    /// Requests leases from all members for the shards that belong to this node. All nodes with the
-    /// same view agree about that.
+    /// Asks every live member for leases on the shards assigned to this node. Nodes with the same
+    /// view compute the same assignment.
     async fn request_leases(self: Arc<Self>) {
         let messenger = self.node.messenger();
         let live = self.node.live();
@@ -139,8 +139,8 @@ impl ShardWorker {
                 let votes = votes.entry(shard).or_default();
                 *votes += 1;
                 if *votes > NODES / 2 {
-                    // This is the bug. If the node was paused after its requests, the grants have
-                    // expired by now.
+                    // Here is the bug: the lease must be timed from the request. If the node was
+                    // paused after sending it, the grants may have expired by now.
                     let since = if self.variant == Variant::Buggy {
                         Instant::now()
                     } else {
@@ -159,7 +159,7 @@ impl ShardWorker {
         let mut shards = request.payload().to_vec();
         let mut granted = self.granted.lock().expect("the lock is not poisoned");
         shards.retain(|shard| match granted.get(shard) {
-            // An earlier process of this node may have granted the shard.
+            // This node may have granted the shard before a restart, so wait out that lease.
             None => now >= self.started + LEASE,
             Some((holder, until)) => holder == request.sender() || *until <= now,
         });
@@ -186,11 +186,11 @@ async fn nightly_report(node: Node) {
     }
 }
 
-/// Runs five members through a pause and a partition. The seed decides about the times.
+/// Puts five members through a pause and a partition, with timing determined by the seed.
 ///
 /// # Errors
 ///
-/// If a shard has two owners, or none for a minute.
+/// Returns an error if a shard ever has two owners, or goes a minute without an owner.
 pub(crate) async fn test(network: Testbed, variant: Variant) -> Result<(), BoxError> {
     let latency = Latency::between(Duration::from_millis(10), Duration::from_millis(40));
     network.add_rule(FaultRule::everywhere(None, FaultEffect::Delay(latency)));
@@ -215,7 +215,7 @@ pub(crate) async fn test(network: Testbed, variant: Variant) -> Result<(), BoxEr
     }
 }
 
-/// Waits until two nodes hold the same shard, by their own clocks.
+/// Waits until two nodes both believe they hold the same shard, and returns that shard.
 async fn two_owners(shards: &[Arc<ShardWorker>]) -> u8 {
     loop {
         let mut seen = BTreeSet::new();
@@ -247,7 +247,7 @@ async fn pause_and_partition(
     expect_all_owned(shards).await
 }
 
-/// Waits until each shard has an owner among these nodes.
+/// Waits until every shard is owned by one of the given nodes.
 async fn expect_all_owned(shards: &[Arc<ShardWorker>]) -> Result<(), BoxError> {
     for _ in 0..600 {
         let owned = shards.iter().map(|node| node.leases().len());
@@ -259,7 +259,7 @@ async fn expect_all_owned(shards: &[Arc<ShardWorker>]) -> Result<(), BoxError> {
     Err("a shard has no owner for a minute".into())
 }
 
-/// Runs one of five real nodes, and prints what it holds.
+/// Runs a real node, printing its shards whenever they change.
 #[allow(dead_code, reason = "a test runs nodes of its own")]
 #[tokio::main]
 async fn run(number: u16) -> Result<(), BoxError> {

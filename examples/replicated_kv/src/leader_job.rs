@@ -1,4 +1,4 @@
-//! A job that only the leader does.
+//! A background job that runs only on the leader.
 
 use std::time::Duration;
 
@@ -6,15 +6,13 @@ use tokio::time::sleep;
 
 use crate::{Raft, RaftNodeId};
 
-/// The time between two steps of the job.
 const STEP_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Does the job whenever this node leads.
+/// Runs the job whenever this node is the leader.
 pub(crate) async fn run(raft: Raft, id: RaftNodeId) {
     let mut last = None;
     loop {
-        // It succeeds only if a majority confirms that this node leads.
-        // The log entry has the leader's term.
+        // Succeeds only if a majority confirms that this node is still the leader.
         if let Ok(Some(entry)) = raft.ensure_linearizable().await {
             step(id, entry.leader_id.term, &mut last);
         }
@@ -22,8 +20,11 @@ pub(crate) async fn run(raft: Raft, id: RaftNodeId) {
     }
 }
 
-/// Another member may lead before the step is done. Therefore send the term with all changes
-/// outside this program, and refuse terms there that are lower than the highest one so far.
+/// Performs one step of the job.
+///
+/// Another member could become leader before the step finishes, so use `term` as a fencing token.
+/// Send it with every write to an external system, and have that system reject any term lower than
+/// the highest it has seen.
 fn step(id: RaftNodeId, term: u64, last: &mut Option<u64>) {
     if last.replace(term) != Some(term) {
         eprintln!("{id} does the job from now on, in term {term}");

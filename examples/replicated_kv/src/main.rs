@@ -1,18 +1,20 @@
-//! A replicated key-value store: openraft over Phalanx.
+//! A replicated key-value store built on openraft and Phalanx.
 //!
-//! | file | owns |
+//! Phalanx discovers and authenticates the members, encrypts their messages and reports who joins
+//! and leaves, while openraft gets them to agree on a single log. Member ids are numeric here and
+//! double as Raft node ids, so Raft never deals with addresses.
+//!
+//! To create a cluster, start the first node with `--found`. The remaining nodes join it, and the
+//! leader promotes them to voters.
+//!
+//! | module | purpose |
 //! |---|---|
-//! | `network` | Raft's calls and snapshots between members |
-//! | `voters` | Raft's voters, which follow the members that Phalanx sees |
-//! | `leader_job` | a job that only the leader does |
-//! | `store` | log, vote and snapshot on the disk |
-//! | `state_machine` | the values |
-//! | `service` | the port for clients |
-//!
-//! Phalanx finds the members, authenticates them, encrypts their messages, and reports which
-//! members join and leave. With openraft, they agree on one log. Raft's node ids are Phalanx's
-//! member ids, which are numbers here. Raft needs no addresses. The first node of a new cluster is
-//! started with `--found`. All others join it, and the leader makes them voters.
+//! | `network` | carries Raft's RPCs and snapshots between members |
+//! | `voters` | keeps Raft's voters in sync with the Phalanx membership |
+//! | `leader_job` | runs a background job on the leader |
+//! | `store` | persists the log, vote and snapshot |
+//! | `state_machine` | holds the key-value data |
+//! | `service` | serves clients |
 
 mod leader_job;
 mod network;
@@ -42,7 +44,7 @@ use service::KvService;
 use state_machine::StateMachine;
 use store::LogStore;
 
-/// A member id of Phalanx. It is a number here, because openraft needs ids that can be copied.
+/// A Phalanx member id, parsed as a number because openraft requires ids to be `Copy`.
 type RaftNodeId = u64;
 type RaftLogEntry = openraft::Entry<TypeConfig>;
 type Raft = openraft::Raft<TypeConfig>;
@@ -56,7 +58,7 @@ openraft::declare_raft_types!(
         SnapshotData = Vec<u8>,
 );
 
-/// A replicated change, which sets the value of a key.
+/// A replicated command that sets a key's value.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 struct PutCommand {
     key: String,
@@ -69,7 +71,7 @@ impl fmt::Display for PutCommand {
     }
 }
 
-/// The most entries in one message.
+/// The maximum number of log entries per message.
 const ENTRIES_MAX: u64 = 64;
 
 const USAGE: &str = "\
@@ -165,7 +167,8 @@ async fn serve(options: &CliOptions<'_>) -> Result<(), BoxError> {
         _ = terminated.recv() => {}
         interrupted = tokio::signal::ctrl_c() => interrupted?,
     }
-    // The others learn that this node does not come back by itself, and continue without its vote.
+    // Leaving tells the other members that this node isn't coming back, so they can remove it from
+    // the voters.
     let stop_reason = node.leave(Duration::from_secs(5)).await;
     raft.shutdown().await?;
     let fallbacks = node.quic_fallbacks();

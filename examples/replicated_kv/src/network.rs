@@ -1,6 +1,7 @@
-//! Raft's network over Phalanx, with a request for each call and a stream for each snapshot. Raft
-//! addresses a message only with a member id. Phalanx finds the address of this member, and checks
-//! its identity.
+//! Implements Raft's network layer on top of Phalanx.
+//!
+//! RPCs are sent as requests and snapshots as streams. Raft only supplies a member id, leaving
+//! Phalanx to look up the member's address and verify its identity.
 
 use std::error::Error;
 use std::iter;
@@ -27,16 +28,16 @@ const APPEND: &str = "raft.append";
 const SNAPSHOT: &str = "raft.snapshot";
 const VOTE: &str = "raft.vote";
 
-/// Makes a [`PeerClient`] for each member to which Raft sends messages.
+/// Creates a [`PeerClient`] for each member that Raft talks to.
 pub(crate) struct PeerClientFactory(pub(crate) Messenger);
 
-/// One other member.
+/// Sends Raft RPCs to a single peer.
 pub(crate) struct PeerClient {
     messenger: Messenger,
     id: RaftNodeId,
 }
 
-/// Handles Raft's calls from other members, as long as the guards are kept.
+/// Handles incoming Raft RPCs until the returned guards are dropped.
 pub(crate) fn serve(messenger: &Messenger, raft: &Raft) -> [HandlerGuard; 3] {
     [
         messenger.handle_with(APPEND, raft.clone(), async |raft, request| {
@@ -61,7 +62,7 @@ fn encode(reply: &impl Serialize) -> Result<Vec<u8>, HandlerError> {
     Ok(serde_json::to_vec(reply)?)
 }
 
-/// The line before a snapshot.
+/// Sent as a line of JSON ahead of the snapshot data.
 type SnapshotHeader = (Vote<RaftNodeId>, SnapshotMeta<RaftNodeId, EmptyNode>);
 
 async fn install(raft: &Raft, stream: IncomingStream) -> Result<(), HandlerError> {
@@ -108,7 +109,7 @@ impl PeerClient {
             .request_with_timeout(timeout, &to, subject, call)
             .await
             .map_err(|error| match error.delivery() {
-                // The request was not sent. Raft waits for a while before it tries again.
+                // `Unreachable` makes Raft back off before retrying.
                 DeliveryStatus::NotSent => RaftRpcError::Unreachable(Unreachable::new(&error)),
                 DeliveryStatus::Unknown => RaftRpcError::Network(network_error(error)),
             })?;

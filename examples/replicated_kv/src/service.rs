@@ -1,16 +1,22 @@
-//! The port for clients. They send lines over TCP to any node. Only the leader can execute them, so
-//! the other nodes forward requests to it.
+//! The client API, a line-based protocol over TCP.
 //!
-//! | line | response |
+//! Clients can connect to any node. Only the leader can execute commands, so followers forward them
+//! to it.
+//!
+//! | request | response |
 //! |---|---|
-//! | `put KEY VALUE` | `ok`: the value is on the disks of a majority |
-//! | `get KEY` | `value VALUE`, or `none` |
-//! | `status` | `leader ID voters ID,ID,ID`, as this node sees them |
-//! | | `refused WHY`: nothing was changed, so retry |
-//! | | `unknown WHY`: the change may have happened, may happen later, or may never happen |
+//! | `put KEY VALUE` | `ok`, once a majority has written the value to disk |
+//! | `get KEY` | `value VALUE` or `none` |
+//! | `status` | `leader ID voters ID,ID,ID`, as seen by this node |
 //!
-//! This port is only for demonstration, because it has no TLS and trusts everybody. The nodes
-//! themselves communicate over Phalanx.
+//! A failed request gets one of two responses:
+//!
+//! * `refused WHY` means that nothing changed, so it is safe to retry.
+//! * `unknown WHY` means that the write may have been applied already, or may be applied later or
+//!   never.
+//!
+//! This port has no TLS or authentication and is for demonstration only. Traffic between nodes goes
+//! through Phalanx.
 
 use std::io;
 use std::time::Duration;
@@ -26,10 +32,10 @@ use crate::voters::voters;
 use crate::{PutCommand, Raft, RaftNodeId};
 
 const SUBJECT: &str = "kv";
-/// The longest line. A message with [`crate::ENTRIES_MAX`] such entries stays below Phalanx's limit
-/// of 4 MiB.
+/// The maximum line length, chosen so that a message containing [`crate::ENTRIES_MAX`] entries of
+/// this size stays under Phalanx's 4 MiB limit.
 const LINE_LEN_MAX: u64 = 16 << 10;
-/// The longest wait for the leader.
+/// How long the leader may take to execute a command.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Clone)]
@@ -47,7 +53,7 @@ enum KvCommand {
 }
 
 impl KvService {
-    /// Handles requests that other members forward to this one, as long as the guard is kept.
+    /// Handles commands forwarded by other members until the returned guard is dropped.
     pub(crate) fn serve_members(&self) -> HandlerGuard {
         let messenger = &self.messenger;
         let service = self.clone();
@@ -57,7 +63,7 @@ impl KvService {
         })
     }
 
-    /// Serves clients for as long as it runs.
+    /// Accepts client connections, serving each in its own task.
     pub(crate) async fn serve_clients(self, listener: TcpListener) -> io::Result<()> {
         loop {
             let (client, _) = listener.accept().await?;
@@ -140,14 +146,15 @@ impl KvService {
     async fn put(&self, put: PutCommand) -> String {
         match self.raft.client_write(put).await {
             Ok(_) => "ok".to_owned(),
-            // The entry may be in the log of some nodes, and a later leader may still commit it.
+            // The entry may already be in some nodes' logs, so a later leader could still commit
+            // it.
             Err(error) => format!("unknown {error}"),
         }
     }
 
     async fn get(&self, key: &str) -> String {
-        // Waits until a majority has confirmed that this node still leads, and until all committed
-        // entries are applied.
+        // Wait for a majority to confirm that this node is still the leader, and for all committed
+        // entries to be applied.
         match self.raft.ensure_linearizable().await {
             Ok(_) => match self.machine.value(key) {
                 Some(value) => format!("value {value}"),

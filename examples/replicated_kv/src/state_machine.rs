@@ -1,5 +1,7 @@
-//! [`StateMachine`]: the values that result from the committed entries. They are in memory. After a
-//! start, they are restored from the last snapshot and the log after it.
+//! The key-value data, built by applying committed log entries.
+//!
+//! The data is kept in memory and rebuilt on startup from the latest snapshot and the entries that
+//! follow it.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
@@ -12,14 +14,14 @@ use serde::{Deserialize, Serialize};
 use crate::store::LogStore;
 use crate::{RaftLogEntry, RaftNodeId, TypeConfig};
 
-/// The values. Clones share them.
+/// A handle to the key-value data. Clones share the same state.
 #[derive(Clone)]
 pub(crate) struct StateMachine {
     store: LogStore,
     state: Arc<RwLock<KvState>>,
 }
 
-/// The state, which is also the content of a snapshot.
+/// The replicated state. A snapshot is this struct serialized as JSON.
 #[derive(Clone, Default, Deserialize, Serialize)]
 struct KvState {
     applied: Option<LogId<RaftNodeId>>,
@@ -28,15 +30,15 @@ struct KvState {
 }
 
 impl StateMachine {
-    /// Returns the machine with the state of the last snapshot.
+    /// Restores the state from the latest snapshot, if there is one.
     pub(crate) fn open(store: LogStore) -> Result<Self, StorageError<RaftNodeId>> {
         let state = store.snapshot()?.unwrap_or_default();
         let state = Arc::new(RwLock::new(state));
         Ok(Self { store, state })
     }
 
-    /// Returns a value as far as this node has applied the entries. For the latest value, ask Raft
-    /// first whether this node has applied all of them.
+    /// Reads a value from local state, which may be stale. For an up-to-date read, first check with
+    /// Raft that all committed entries have been applied.
     pub(crate) fn value(&self, key: &str) -> Option<String> {
         self.read().values.get(key).cloned()
     }

@@ -1,5 +1,7 @@
-//! [`LogStore`]: the Raft log, the vote, the id of the last committed entry, and the last snapshot,
-//! in one file. Raft learns of a change only when it is on the disk.
+//! Durable storage for Raft.
+//!
+//! A single file holds the log, the vote, the last committed log id and the latest snapshot. Writes
+//! are only acknowledged once they have reached the disk.
 
 use std::error::Error;
 use std::fmt::Debug;
@@ -17,9 +19,9 @@ use tokio::task::block_in_place;
 
 use crate::{RaftLogEntry, RaftNodeId, TypeConfig};
 
-/// The entries, by index.
+/// Log entries, keyed by index.
 const LOG: TableDefinition<u64, &[u8]> = TableDefinition::new("log");
-/// The values that exist only once.
+/// Everything other than the log, stored under the keys below.
 const META: TableDefinition<&str, &[u8]> = TableDefinition::new("ones");
 
 const COMMITTED: &str = "committed";
@@ -27,14 +29,14 @@ const PURGED: &str = "purged";
 const SNAPSHOT: &str = "snapshot";
 const VOTE: &str = "vote";
 
-/// One file. Clones share it. The values are JSON.
+/// A handle to the database file, which stores values as JSON. Clones share the same file.
 #[derive(Clone)]
 pub(crate) struct LogStore(Arc<Database>);
 
 type StoreResult<T> = Result<T, Box<dyn Error + Send + Sync>>;
 
 impl LogStore {
-    /// Opens the file, or creates it.
+    /// Opens the database, creating it if necessary.
     pub(crate) fn open(path: &Path) -> StoreResult<Self> {
         let database = Database::create(path)?;
         let transaction = database.begin_write()?;
@@ -72,7 +74,7 @@ impl LogStore {
         transaction
             .open_table(META)?
             .insert(key, bytes.as_slice())?;
-        // This returns only when the data is on the disk.
+        // Committing blocks until the data is on disk.
         transaction.commit()?;
         Ok(())
     }
@@ -88,8 +90,7 @@ impl LogStore {
     }
 }
 
-/// Runs `operation`, which may wait for the disk. Meanwhile, another thread runs the other tasks of
-/// this one.
+/// Runs blocking disk I/O, letting tokio move this thread's other tasks elsewhere in the meantime.
 fn run_blocking<T>(
     verb: ErrorVerb,
     operation: impl FnOnce() -> StoreResult<T>,
@@ -147,10 +148,10 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         run_blocking(ErrorVerb::Read, || self.read_meta(VOTE))
     }
 
-    // openraft works without this function, but this program needs it. A leader that starts again
-    // continues to lead at once. If it had forgotten the last committed entry, it would serve reads
-    // before it had applied all changes that its clients know. Raft saves this id before it applies
-    // an entry, and applies the entry before it responds.
+    // openraft makes this method optional, but linearizable reads depend on it. A restarted leader
+    // resumes leading immediately, so if it had forgotten the last committed entry, it could serve
+    // reads that miss writes its clients have already seen. Raft saves this id before applying an
+    // entry, and applies the entry before responding.
     async fn save_committed(
         &mut self,
         up_to: Option<LogId<RaftNodeId>>,
@@ -195,8 +196,8 @@ impl RaftLogStorage<TypeConfig> for LogStore {
 
     async fn purge(&mut self, up_to: LogId<RaftNodeId>) -> Result<(), StorageError<RaftNodeId>> {
         run_blocking(ErrorVerb::Delete, || {
-            // This order is necessary. Entries up to the saved id may still exist, but no entry
-            // after it may be removed.
+            // Save the purge point before deleting. After a crash, leftover entries up to that
+            // point are harmless, but entries after it must not be missing.
             self.write_meta(PURGED, &up_to)?;
             let range = (Bound::Unbounded, Bound::Included(up_to.index));
             self.change_log(|log| Ok(log.retain_in::<u64, _>(range, |_, _| false)?))

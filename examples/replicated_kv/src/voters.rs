@@ -1,6 +1,8 @@
-//! Raft's voters. Each live member becomes a voter, and stays one until it leaves. A dead member
-//! stays a voter, because its process restarts with its log. If each crash made the majority
-//! smaller, two groups of members could each have one.
+//! Keeps Raft's voters in sync with the Phalanx membership.
+//!
+//! Every live member becomes a voter and remains one until it leaves. Dead members keep their vote,
+//! since they are expected to restart with their log intact. If every crash shrank the quorum, two
+//! separate groups could each end up with a majority.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -11,14 +13,16 @@ use tokio::time::{sleep, timeout};
 
 use crate::{BoxError, Raft, RaftNodeId};
 
-/// The longest time for a change. A new member also receives all data in this time.
+/// The timeout for a membership change, including the time a new member needs to catch up on the
+/// data.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
-/// The pause until the next comparison if there is no event, because the last change may have
-/// failed.
+/// How often to reconcile when no events arrive, in case the last change failed.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
-/// While this node leads, adapts Raft's voters to Phalanx's members, until the node ends. An event
-/// only causes a comparison with the present members, so no harm is done if one is lost.
+/// Reconciles the voters with the membership whenever this node is the leader, until the node
+/// stops.
+///
+/// Events only trigger a fresh comparison, so missing an event does no harm.
 pub(crate) async fn reconcile_loop(node: Node, raft: Raft, id: RaftNodeId) {
     let mut events = node.events();
     let mut metrics = raft.server_metrics();
@@ -28,8 +32,9 @@ pub(crate) async fn reconcile_loop(node: Node, raft: Raft, id: RaftNodeId) {
             changed = metrics.changed() => if changed.is_err() { return },
             () = sleep(RETRY_INTERVAL) => {}
         }
-        // Raft publishes each kind of metrics separately. After a restart, one kind can name this
-        // node as the leader while another has no voters yet. So one snapshot decides everything.
+        // Base every decision on one snapshot. Raft publishes each kind of metrics separately, so
+        // after a restart one kind may show this node as leader while another still lists no
+        // voters.
         let server = metrics.borrow_and_update().clone();
         if server.current_leader != Some(id) {
             continue;
@@ -52,21 +57,24 @@ pub(crate) async fn reconcile_loop(node: Node, raft: Raft, id: RaftNodeId) {
     }
 }
 
-/// Finishes a change that was interrupted between its two steps, for example by a new election.
-/// Until then, Raft needs a majority of the previous voters too, and the new ones seem to be done.
+/// Completes a membership change that was interrupted between its two steps, for example by an
+/// election.
+///
+/// The new voters already appear to be in place, but Raft also requires a majority of the old
+/// voters until the change completes.
 async fn finish_change(raft: &Raft) -> Result<(), BoxError> {
     let nobody = ChangeMembers::AddVoterIds(BTreeSet::new());
     raft.change_membership(nobody, false).await?;
     Ok(())
 }
 
-/// Adds the live members that have no vote yet, and removes the voters that have left.
+/// Promotes live members to voters, and removes voters that have left the cluster.
 async fn reconcile(node: &Node, raft: &Raft, voters: BTreeSet<RaftNodeId>) -> Result<(), BoxError> {
     let live = node.live();
     let live = live.iter().map(|member| member.id().as_str().parse());
     for id in live.flatten().filter(|id| !voters.contains(id)) {
-        // A new member receives the data of the others before it votes. Otherwise, its vote could
-        // delay them.
+        // Let the new member catch up as a learner first, so the cluster never has to wait for a
+        // lagging voter.
         raft.add_learner(id, EmptyNode {}, true).await?;
         let change = ChangeMembers::AddVoterIds([id].into());
         raft.change_membership(change, false).await?;
@@ -83,7 +91,6 @@ async fn reconcile(node: &Node, raft: &Raft, voters: BTreeSet<RaftNodeId>) -> Re
     Ok(())
 }
 
-/// Returns the ids of the present voters.
 pub(crate) fn voters(raft: &Raft) -> BTreeSet<RaftNodeId> {
     let receiver = raft.metrics();
     let metrics = receiver.borrow();

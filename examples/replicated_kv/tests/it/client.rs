@@ -1,4 +1,4 @@
-//! Clients that record their calls and the responses.
+//! Test clients that record every call and its response.
 
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
@@ -12,21 +12,21 @@ use tokio::time::{Instant, sleep, timeout};
 
 use crate::linearizability::{CallTime, ClientCall, KvOperation};
 
-/// This is longer than a node's own timeout for a request.
+/// Longer than the node's own request timeout.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
-/// The number of keys that all clients share.
+/// How many keys the clients contend for.
 const SHARED_KEYS: usize = 3;
 
-/// A client with a connection to one node at a time.
+/// A client that connects to one node at a time.
 pub(crate) struct KvClient {
     ports: Vec<u16>,
     connection: Option<BufReader<TcpStream>>,
 }
 
-/// The reason why there is no response.
+/// Error returned when a request gets no response.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum RequestError {
-    /// The connection failed, so the node has not received the request.
+    /// Connecting failed, so the node never saw the request.
     NotSent,
     /// The node may have received the request.
     MaybeSent,
@@ -61,7 +61,7 @@ impl KvClient {
         Ok(response.trim_end().to_owned())
     }
 
-    /// Repeats a request until the response is a value or `none`. Panics if this takes too long.
+    /// Reads a key, retrying until the read succeeds. Panics if that takes too long.
     pub(crate) async fn read(&mut self, key: &str) -> Option<String> {
         let deadline = Instant::now() + 4 * REQUEST_TIMEOUT;
         loop {
@@ -79,7 +79,7 @@ impl KvClient {
     }
 }
 
-/// The calls of all clients.
+/// The combined history of all clients' calls.
 #[derive(Default)]
 pub(crate) struct CallHistory {
     calls: Mutex<Vec<ClientCall>>,
@@ -95,7 +95,7 @@ impl CallHistory {
         self.calls.lock().unwrap().push(call);
     }
 
-    /// Returns the number of calls with a response.
+    /// Returns how many calls have a known outcome.
     pub(crate) fn completed(&self) -> usize {
         self.completed.load(Ordering::Relaxed)
     }
@@ -105,9 +105,10 @@ impl CallHistory {
     }
 }
 
-/// Writes and reads until the test is over. Each value is written only once, so a read shows which
-/// write it saw. Some keys belong only to this client, and are written only once. None of them may
-/// be missing later.
+/// Issues random reads and writes until the test ends.
+///
+/// Every written value is unique, so each read can be traced to a write. Besides the shared keys,
+/// the client writes private keys, once each, which are later checked for lost writes.
 pub(crate) async fn run_client(
     id: u64,
     seed: u64,

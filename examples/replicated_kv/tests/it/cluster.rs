@@ -1,4 +1,4 @@
-//! [`KvCluster`]: processes of the example on this machine, with certificates of their own.
+//! Runs the example as a cluster of local processes, each with its own certificate.
 
 use std::fs::{self, File};
 use std::net::{TcpListener, UdpSocket};
@@ -13,15 +13,15 @@ use tokio::time::{Instant, sleep};
 
 use crate::client::KvClient;
 
-/// The longest wait for any condition.
+/// How long to wait for any condition before failing the test.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// A cluster with a certificate for each node. Not all nodes have to run.
+/// A fixed set of nodes that can be started and stopped individually.
 pub(crate) struct KvCluster {
     root: TempDir,
-    /// The transport of messages: `tcp` or `quic`.
+    /// The message transport, either `tcp` or `quic`.
     transport: &'static str,
-    /// For each node, the port for members and the port for clients.
+    /// Each node's cluster port and client port.
     ports: Vec<(u16, u16)>,
     running: Vec<Option<Child>>,
 }
@@ -52,7 +52,7 @@ impl KvCluster {
         }
     }
 
-    /// Starts a node that does not run, with the data of its last run.
+    /// Starts a stopped node, reusing the data from its previous run.
     pub(crate) fn start(&mut self, id: usize) {
         let (members, clients) = self.ports[id];
         let file = |kind| self.root.path().join(format!("{id}.{kind}"));
@@ -90,13 +90,13 @@ impl KvCluster {
         assert!(earlier.is_none(), "node {id} runs already");
     }
 
-    /// Ends a node with SIGKILL.
+    /// Kills a node with SIGKILL.
     pub(crate) async fn kill(&mut self, id: usize) {
         let mut child = self.running[id].take().expect("it runs");
         child.kill().await.unwrap();
     }
 
-    /// Ends a node with SIGTERM, and waits until its process has ended.
+    /// Sends SIGTERM to a node and waits for it to exit.
     pub(crate) async fn terminate(&mut self, id: usize) {
         let mut child = self.running[id].take().expect("it runs");
         let pid = child.id().expect("it runs").to_string();
@@ -112,8 +112,8 @@ impl KvCluster {
         self.ports.iter().map(|(_, port)| *port).collect()
     }
 
-    /// Waits until all running nodes see these voters and the same leader, which must run. Returns
-    /// the leader.
+    /// Waits until all running nodes report the given voters and agree on a running leader, then
+    /// returns the leader's id.
     pub(crate) async fn wait_for_leader(&self, voters: &str) -> usize {
         let deadline = Instant::now() + TIMEOUT;
         let mut seen = Vec::new();
@@ -141,7 +141,6 @@ impl KvCluster {
         panic!("waited for voters {voters}, saw {seen:?}\n{}", self.logs());
     }
 
-    /// Returns the logs of all nodes.
     pub(crate) fn logs(&self) -> String {
         let log = |id| {
             let log = self.root.path().join(format!("{id}.log"));
@@ -154,7 +153,7 @@ impl KvCluster {
     }
 }
 
-/// Waits until the condition is true.
+/// Polls `condition` until it holds, panicking on timeout.
 pub(crate) async fn until(what: &str, mut condition: impl FnMut() -> bool) {
     let deadline = Instant::now() + TIMEOUT;
     while !condition() {
@@ -163,8 +162,8 @@ pub(crate) async fn until(what: &str, mut condition: impl FnMut() -> bool) {
     }
 }
 
-/// Returns free ports. They are below the range in which systems choose free ports. Therefore the
-/// port of a node is still free when it starts again.
+/// Returns free ports below the ephemeral range, so the OS won't hand out a node's port while the
+/// node is restarting.
 fn free_ports() -> impl Iterator<Item = u16> {
     let first = 20_000 + u16::try_from(std::process::id() % 1_000).expect("it fits") * 10;
     (first..32_000).filter(|port| {

@@ -1,35 +1,36 @@
-//! A history of calls, and a test whether it is linearizable. In a linearizable history, each call
-//! can have happened at one moment between its beginning and its end, so that the results are those
-//! of a single copy of the values.
+//! A linearizability checker for client histories.
 //!
-//! The keys are independent of each other, so each is checked separately (Herlihy and Wing 1990,
-//! locality). The search is that of Wing and Gong (1993). It remembers the states that it has tried
-//! (Lowe 2017). A state is the set of calls that have happened, and the value after them.
+//! A history is linearizable if every call can be assigned an instant between its start and end
+//! such that the results match those of a single, unreplicated store.
+//!
+//! Keys are independent, so each is checked separately (locality, Herlihy and Wing 1990). The
+//! search follows Wing and Gong (1993) and caches visited states as in Lowe (2017), where a state
+//! is the set of linearized calls plus the resulting value.
 
 use std::collections::{BTreeMap, HashSet};
 
-/// A moment, in any unit.
+/// A timestamp in arbitrary units.
 pub(crate) type CallTime = u64;
 
-/// One call by one client.
 #[derive(Clone, Debug)]
 pub(crate) struct ClientCall {
     pub(crate) key: String,
     pub(crate) operation: KvOperation,
     pub(crate) begun: CallTime,
-    /// The end, or `None` if the result is unknown. Then the call may have happened at any moment
-    /// after its beginning, or never.
+    /// `None` if the outcome is unknown, in which case the call may have taken effect at any time
+    /// after it began, or not at all.
     pub(crate) ended: Option<CallTime>,
 }
 
-/// The effect of a call.
+/// The value that a call wrote or read.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum KvOperation {
     Write(String),
     Read(Option<String>),
 }
 
-/// Checks a history. Returns the numbers of keys and calls, or describes a call that does not fit.
+/// Checks a history, returning the number of keys and calls on success, or a description of the
+/// offending call.
 pub(crate) fn check_linearizable(history: &[ClientCall]) -> Result<(usize, usize), String> {
     let mut by_key: BTreeMap<&str, Vec<&ClientCall>> = BTreeMap::new();
     for call in history {
@@ -46,8 +47,8 @@ pub(crate) fn check_linearizable(history: &[ClientCall]) -> Result<(usize, usize
     Ok((by_key.len(), history.len()))
 }
 
-/// Returns whether the search needs a call. Of the calls without a response, it needs only writes
-/// whose value was read.
+/// Returns whether the search has to consider a call. An unanswered call only matters if it is a
+/// write whose value was later read.
 fn is_relevant(call: &ClientCall, history: &[ClientCall]) -> bool {
     let KvOperation::Write(value) = &call.operation else {
         return call.ended.is_some();
@@ -61,17 +62,17 @@ fn is_relevant(call: &ClientCall, history: &[ClientCall]) -> bool {
 
 struct LinearizationSearch<'a> {
     calls: &'a [&'a ClientCall],
-    /// The calls that have happened, with one bit for each.
+    /// A bitset of the calls linearized so far.
     linearized: Vec<u64>,
-    /// The same calls in order, each with the value before it.
+    /// The linearized calls in order, each with the previous value for backtracking.
     order: Vec<(usize, Option<&'a str>)>,
     value: Option<&'a str>,
     tried: HashSet<(Vec<u64>, Option<&'a str>)>,
-    /// The number of calls that must happen. `done` of them have happened.
+    /// How many calls must be linearized. `done` counts how many of them have been.
     needed: usize,
     done: usize,
-    /// The highest value of `done` so far. With it comes the call that had ended first among those
-    /// that had not happened.
+    /// The highest `done` reached so far, along with the earliest-ending call that remained at that
+    /// point.
     deepest: (usize, Option<usize>),
 }
 
@@ -106,9 +107,10 @@ impl<'a> LinearizationSearch<'a> {
         Ok(())
     }
 
-    /// Returns the first call from `from` on that can be the next one. It began before the end of
-    /// each call that has not happened yet. If it is a read, its result is the present value. The
-    /// state after it was not tried before.
+    /// Returns the first call at or after `from` that could be linearized next.
+    ///
+    /// A candidate must have begun before any remaining call ended, and must lead to an unvisited
+    /// state. A read must also return the current value.
     fn next(&mut self, from: usize) -> Option<usize> {
         let mut first_end = CallTime::MAX;
         let mut ends_first = None;
@@ -247,8 +249,7 @@ mod tests {
         assert!(check_linearizable(&history(read(2), 0, 1)).is_err());
     }
 
-    /// The histories come from a register that knows when each call happens. Then the test adds a
-    /// read of an old value.
+    /// Generates valid histories from a simulated register, then appends a stale read to each.
     #[test]
     fn checker_finds_stale_read_in_random_history() {
         for seed in 0..20 {
@@ -258,7 +259,7 @@ mod tests {
             let mut value = None::<u64>;
             let mut overwritten = Vec::new();
             for step in 1..400 {
-                // Each call overlaps with up to four others on either side.
+                // Each call overlaps up to four calls on either side.
                 let at = step * 10;
                 let begun = at - rng.random_range(1..40).min(at);
                 let ended = at + rng.random_range(1..40);
@@ -272,7 +273,7 @@ mod tests {
                 }
             }
             check_linearizable(&history).unwrap();
-            // A later write has replaced this value, and nobody writes it again.
+            // This value has been overwritten and is never written again.
             let stale = overwritten[rng.random_range(0..overwritten.len())];
             history.push(call(read(stale), 5_000, 5_001));
             check_linearizable(&history).unwrap_err();

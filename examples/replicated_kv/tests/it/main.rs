@@ -1,8 +1,9 @@
-//! Three processes exchange messages over TLS, with TCP and with QUIC. Clients write and read while
-//! leaders are killed. No acknowledged write may be lost, and the clients' history must be
-//! linearizable.
+//! End-to-end test of a three-process cluster with TLS, over both TCP and QUIC.
+//!
+//! Leaders are killed while clients read and write. No acknowledged write may be lost, and the
+//! resulting history must be linearizable.
 
-// The tests send signals to processes.
+// These tests rely on Unix signals.
 #![cfg(unix)]
 #![expect(clippy::unwrap_used, reason = "a panic fails the test")]
 
@@ -20,10 +21,10 @@ use client::{CallHistory, KvClient, elapsed_nanos, run_client};
 use cluster::{KvCluster, until};
 use linearizability::{ClientCall, KvOperation, check_linearizable};
 
-/// The number of leaders that are killed.
+/// How many times the leader is killed.
 const KILLS: usize = 4;
 const CLIENTS: u64 = 6;
-/// The number of responses before a leader is killed, and again before it restarts.
+/// How many responses to wait for before killing the leader, and again before restarting it.
 const RESPONSES_PER_PHASE: usize = 150;
 const SEED: u64 = 1;
 
@@ -56,8 +57,8 @@ async fn kill_leaders(transport: &'static str) {
         let leader = cluster.wait_for_leader("0,1,2").await;
         cluster.kill(leader).await;
         println!("{:?}: leader {leader} is killed", start.elapsed());
-        // Every second time, the node restarts at once. Then openraft lets it continue to lead, if
-        // no other node has begun to lead.
+        // In odd rounds the node restarts immediately, so openraft lets it resume leading unless
+        // another node has already taken over.
         if round % 2 == 0 {
             wait_for_responses("answers without it").await;
         }
@@ -70,7 +71,7 @@ async fn kill_leaders(transport: &'static str) {
     assert!(!logs.contains("no longer a voter"), "{logs}");
     assert!(!logs.contains("in term 0\n"), "{logs}");
 
-    // A fourth node receives the data, votes, and leaves.
+    // A fourth node catches up, becomes a voter and then leaves.
     cluster.start(3);
     cluster.wait_for_leader("0,1,2,3").await;
     cluster.terminate(3).await;
@@ -83,7 +84,7 @@ async fn kill_leaders(transport: &'static str) {
         client.await.unwrap();
     }
 
-    // All acknowledged writes must be on the disks.
+    // Acknowledged writes must survive killing the whole cluster.
     for id in 0..3 {
         cluster.kill(id).await;
     }
@@ -121,8 +122,7 @@ async fn read_everything(ports: Vec<u16>, start: Instant, log: &CallHistory) {
     }
 }
 
-/// Returns the acknowledged writes that are missing at the end, of those to keys that are written
-/// only once.
+/// Returns the acknowledged writes to write-once keys that are missing at the end of the history.
 fn lost_writes(history: &[ClientCall]) -> Vec<&ClientCall> {
     let at_the_end: BTreeMap<_, _> = history
         .iter()
@@ -140,7 +140,7 @@ fn lost_writes(history: &[ClientCall]) -> Vec<&ClientCall> {
         .collect()
 }
 
-/// Returns the same history with one more read, which has the oldest value of a shared key.
+/// Appends a read that returns a shared key's oldest value.
 fn with_stale_read(mut history: Vec<ClientCall>) -> Vec<ClientCall> {
     let oldest = history
         .iter()
