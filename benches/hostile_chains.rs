@@ -1,15 +1,15 @@
-//! Measures the CPU time that an unauthenticated peer can make a node spend on its certificates.
+//! Measures how much CPU time an unauthenticated peer can make a node spend verifying certificates.
 //!
 //! ```sh
 //! cargo bench --bench hostile_chains
 //! ```
 //!
-//! Each chain is refused, and its cost is reported as a multiple of accepting an ordinary chain in
-//! the same run. The trusted CA has a P-521 key, the slowest curve that nodes support. All chains
-//! fit into a TLS handshake message, which rustls limits to 64 KiB.
+//! Every hostile chain is refused, and its cost is reported as a multiple of the time taken to
+//! accept an ordinary chain in the same run. The trusted CA uses P-521, the slowest curve that
+//! nodes support. All chains fit in a TLS handshake message, which rustls limits to 64 KiB.
 //!
-//! After refusing a chain, a handshake also verifies the peer's next chain, which starts at the
-//! second leaf. Repeating the leaf therefore makes the node process the same CAs twice.
+//! After refusing a chain, the handshake goes on to verify the peer's next chain, which starts at
+//! the second leaf. Repeating the leaf therefore makes the node process the same CAs twice.
 
 use std::hint::black_box;
 use std::time::{Duration, Instant};
@@ -83,7 +83,7 @@ fn main() {
     }
 }
 
-/// Returns the fastest round, which is the one least disturbed by other processes.
+/// Returns the fastest round, since it was least affected by other processes.
 fn measure(node: &TlsContext, chain: &[CertificateDer<'_>]) -> (Duration, &'static str) {
     let round = |_| {
         #[expect(clippy::disallowed_methods, reason = "a benchmark measures real time")]
@@ -95,7 +95,7 @@ fn measure(node: &TlsContext, chain: &[CertificateDer<'_>]) -> (Duration, &'stat
     (0..ROUNDS).map(round).min().expect("at least one round")
 }
 
-/// Every certificate has a valid signature from every other, which maximizes the work of a
+/// Builds a chain in which every CA has validly signed every certificate, the worst case for a
 /// verifier that checks signatures from the leaf upwards.
 fn twins(count: usize) -> Chain {
     let ca = Party::ca("root");
@@ -111,8 +111,10 @@ enum Expired {
     One,
 }
 
-/// CAs with one name but different keys can be arranged in any order, which maximizes the work of
-/// a verifier that builds paths before checking signatures. An expired CA prompts a second attempt.
+/// Builds a chain of CAs that share a name but not a key.
+///
+/// These can be arranged in any order, the worst case for a verifier that builds paths before
+/// checking signatures. An expired CA triggers a second attempt.
 fn namesakes(name: &str, count: usize, extensions: u64, expired: Expired) -> Chain {
     let mut cas: Vec<_> = (0..count).map(|_| Party::ca(name)).collect();
     for ca in &mut cas {

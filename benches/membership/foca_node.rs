@@ -1,9 +1,8 @@
-//! foca 2 with its postcard codec, which does the same work.
+//! The foca side of the comparison, using foca 2 with its postcard codec.
 //!
-//! An identity has as many bytes as one of our records has about a member, and is cheap to copy,
-//! because it allocates nothing. Therefore the same number of equally long updates fills a
-//! datagram. The runtime does only the least that a driver must do. It copies the bytes to send
-//! into a buffer that it uses again. Timers are driven by hand.
+//! Identities are padded to the size of our member records, so a datagram holds the same number of
+//! updates on both sides. They don't allocate and are cheap to copy. The runtime does the bare
+//! minimum, copying outgoing bytes into a reused buffer, and timers are driven manually.
 
 use std::hint::black_box;
 use std::net::SocketAddr;
@@ -20,12 +19,12 @@ use serde::{Deserialize, Serialize};
 
 use super::workload::{DATAGRAM_LEN_MAX, GossipWorkload, addr};
 
-/// The data of one of our records, as an identity.
+/// A foca identity that is the same size as one of our records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct FocaIdentity {
     addr: SocketAddr,
     generation: u64,
-    /// Id, role, protocols and similar data. They have as many bytes as ours.
+    /// Stands in for our id, role, protocol versions and other fields.
     padding: [u8; 18],
 }
 
@@ -55,13 +54,13 @@ impl Identity for FocaIdentity {
     }
 }
 
-/// One foca instance with number 0 that knows members 1 to n.
+/// A foca instance, numbered 0, that knows members 1 to n.
 pub(crate) struct FocaNode {
     foca: Foca<FocaIdentity, PostcardCodec, Pcg64, NoCustomBroadcast>,
     runtime: FocaOutbox,
 }
 
-/// Receives the datagrams to send, and keeps only the last one and the count.
+/// Counts outgoing datagrams, keeping only the most recent.
 #[derive(Default)]
 struct FocaOutbox {
     bytes: Vec<u8>,
@@ -110,33 +109,33 @@ impl FocaNode {
             .expect("a valid datagram");
     }
 
-    /// Gossips to `num_indirect_probes` members. The periodic timer gossips in the same way, but
-    /// has a number of its own.
+    /// Gossips to `num_indirect_probes` members. foca's periodic gossip works the same way but has
+    /// its own fan-out setting.
     pub(crate) fn gossip(&mut self) {
         self.foca
             .gossip(&mut self.runtime)
             .expect("updates are encoded");
     }
 
-    /// Gossips until no update is left to send.
+    /// Gossips until there are no updates left to send.
     pub(crate) fn drain_backlog(&mut self) {
         while self.foca.updates_backlog() > 0 {
             self.gossip();
         }
     }
 
-    /// Returns how many datagrams were sent since the last call.
+    /// Returns how many datagrams have been sent since the last call.
     pub(crate) fn take_sent(&mut self) -> usize {
         std::mem::take(&mut self.runtime.sent)
     }
 }
 
-/// Returns a gossip datagram from member 1 about these members with this incarnation.
+/// Builds a gossip datagram from member 1 with an update for each of `subjects`.
 pub(crate) fn gossip(subjects: &[usize], incarnation: u16) -> Vec<u8> {
     datagram(Message::Gossip, subjects, incarnation)
 }
 
-/// Returns a ping from member 1.
+/// Builds a ping from member 1.
 pub(crate) fn ping() -> Vec<u8> {
     datagram(Message::Ping(7), &[], 0)
 }

@@ -1,11 +1,13 @@
-//! The cost of one input, compared with foca 2 in the same run: `cargo bench --bench membership`.
+//! Compares the cost of handling one input with foca 2. Run it with
+//! `cargo bench --bench membership`.
 //!
-//! Only the core is measured, without sockets. On our side, these are `Membership::handle_datagram`
-//! and `handle_timeout` with plaintext datagrams, and the outputs are taken after each call. On
-//! foca's side, they are `Foca::handle_data` and `gossip` with its postcard codec. Both know the
-//! same number of members. They accept datagrams of at most 1,400 bytes with the same number of
-//! updates, gossip to two members per tick, and receive updates about the same sequence of members.
-//! Rounds alternate. Each comparison prints a line:
+//! Only the state machines are measured, without sockets. For Phalanx, that means
+//! `Membership::handle_datagram` and `handle_timeout` on plaintext datagrams, draining the outputs
+//! after each call. For foca, it means `Foca::handle_data` and `gossip` with the postcard codec.
+//!
+//! Both sides know the same number of members and gossip to two of them per tick. They receive the
+//! same sequence of updates, with equally many in each datagram of up to 1,400 bytes. The two sides
+//! take turns, and each comparison prints one line:
 //!
 //! ```text
 //! ratio NAME MEDIAN [P10 P90]     foca's time divided by ours, for each round: above 1, ours is faster
@@ -50,7 +52,7 @@ fn main() {
     }
 }
 
-/// Runs all comparisons for one number of members.
+/// Runs every comparison for one cluster size.
 fn compare(members: usize, updates: usize) -> [BenchComparison; 4] {
     let workload = GossipWorkload::new(members, updates);
     let mut ours = PhalanxNode::new(members);
@@ -68,7 +70,7 @@ fn compare(members: usize, updates: usize) -> [BenchComparison; 4] {
     compared
 }
 
-/// A full datagram whose updates are all known already.
+/// Measures handling a full datagram of updates that are already known.
 fn known_updates(
     workload: &GossipWorkload,
     ours: &mut PhalanxNode,
@@ -109,7 +111,7 @@ fn known_updates(
     )
 }
 
-/// A ping without updates, and its ack.
+/// Measures acking a ping that carries no updates.
 fn ping(
     workload: &GossipWorkload,
     ours: &mut PhalanxNode,
@@ -126,7 +128,7 @@ fn ping(
     BenchComparison::run(
         format!("ping-{}", workload.members),
         &mut || {
-            // Like a driver, and like foca's side, this keeps no ack after it is sent.
+            // Drop each ack once it is sent, as a real driver and the foca side do.
             let mut sent = 0;
             let elapsed = time(count, |_| {
                 ours.handle_datagram(&our_ping);
@@ -143,7 +145,7 @@ fn ping(
     )
 }
 
-/// A full datagram whose updates are all new.
+/// Measures handling a full datagram of new updates.
 fn new_updates(
     workload: &GossipWorkload,
     ours: &mut PhalanxNode,
@@ -174,9 +176,10 @@ fn new_updates(
     )
 }
 
-/// One gossip tick, which sends a full datagram to each of two members. A datagram of new updates
-/// comes in before every few ticks, after the earlier updates have been sent. Therefore both sides
-/// have the same updates to send.
+/// Measures a gossip tick that sends a full datagram to each of two members.
+///
+/// Every few ticks, the backlog is drained and a datagram of new updates is delivered, so both
+/// sides always have the same updates to send.
 fn gossip_tick(
     workload: &GossipWorkload,
     ours: &mut PhalanxNode,
@@ -219,7 +222,7 @@ fn mean(times: impl Iterator<Item = Duration>) -> Duration {
     times.iter().sum::<Duration>() / u32::try_from(times.len()).expect("few times")
 }
 
-/// Prints the bytes that each known member takes.
+/// Prints the memory used per known member.
 fn print_memory(members: usize) {
     let before = ALLOCATOR.allocated();
     let ours = PhalanxNode::new(members);
@@ -236,8 +239,8 @@ fn print_memory(members: usize) {
     drop((ours, theirs));
 }
 
-/// The number of ticks that are measured after each datagram of new updates. An update is sent on
-/// in more ticks than that.
+/// How many ticks are measured after each datagram of new updates. Updates are retransmitted for
+/// more ticks than this.
 const MEASURED_TICKS: usize = 3;
-/// An incarnation above all incarnations of the earlier comparison.
+/// Higher than any incarnation used by the earlier comparisons.
 const LATER_INCARNATION: u16 = 8_192;

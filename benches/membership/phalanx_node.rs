@@ -1,9 +1,9 @@
-//! Phalanx: one `Membership` with number 0 that knows members 1 to n. The benchmark drives it by
-//! hand.
+//! The Phalanx side of the comparison, a manually driven `Membership` numbered 0 that knows members
+//! 1 to n.
 //!
-//! It joined member 1 on the virtual network, learned of the others by gossip, and has passed these
-//! updates on. Its outputs are kept as a driver would receive them. Between measurements every ping
-//! is acked, so that no member is suspected.
+//! During setup, it joins member 1 on a simulated network, learns about the rest through gossip and
+//! passes those updates on. Its outputs are collected as a driver would collect them. Pings are
+//! acked between measurements so that no member becomes suspect.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -25,7 +25,7 @@ use phalanx_time::Timestamp;
 use super::rounds::time;
 use super::workload::{DATAGRAM_LEN_MAX, GossipWorkload, addr};
 
-/// The measured `Membership`.
+/// The `Membership` being measured.
 pub(crate) struct PhalanxNode {
     membership: Membership,
     now: Timestamp,
@@ -51,7 +51,7 @@ impl PhalanxNode {
         ours
     }
 
-    /// Returns how many other members it knows.
+    /// Returns the number of live members, excluding this node.
     pub(crate) fn members(&self) -> usize {
         let live = self
             .membership
@@ -60,18 +60,18 @@ impl PhalanxNode {
         live.count() - 1
     }
 
-    /// Handles an incoming datagram like a driver.
+    /// Handles a datagram and drains the outputs, as a driver would.
     pub(crate) fn handle_datagram(&mut self, payload: &[u8]) {
         let result = self.membership.handle_datagram(self.now, payload);
         result.expect("a valid datagram");
         self.drain();
     }
 
-    /// Lets time pass until no update is left to send.
+    /// Advances time until there are no updates left to send.
     pub(crate) fn drain_backlog(&mut self) {
         let is_gossip = |timer| timer == MembershipTimer::Swim(swim::SwimTimer::Gossip);
         let mut quiet = 0;
-        // Timers of dials can follow each other between two gossip ticks.
+        // Several dial timers can fire in a row between two gossip ticks.
         while quiet < 8 || self.membership.stats().updates_queued > 0 {
             let wakeup = self.wakeup.expect("there is always a next probe");
             quiet = if is_gossip(wakeup.timer) {
@@ -84,8 +84,8 @@ impl PhalanxNode {
         }
     }
 
-    /// Measures the next `count` gossip ticks. Only ticks count that send one datagram to each of
-    /// [`GossipWorkload::FAN_OUT`] members and nothing else.
+    /// Returns the mean time of the next `count` gossip ticks. A tick only counts if it sends
+    /// exactly one datagram to each of [`GossipWorkload::FAN_OUT`] members.
     pub(crate) fn time_gossip_ticks(&mut self, count: usize) -> Duration {
         let mut sum = Duration::ZERO;
         let mut timed = 0;
@@ -102,12 +102,12 @@ impl PhalanxNode {
         sum / u32::try_from(count).expect("few ticks")
     }
 
-    /// Returns the datagrams that were sent since the last call.
+    /// Returns the datagrams sent since the last call.
     pub(crate) fn take_sent(&mut self) -> Vec<(SocketAddr, Vec<u8>)> {
         std::mem::take(&mut self.outbox)
     }
 
-    /// Frees the datagrams that were sent, and returns their number.
+    /// Drops the sent datagrams and returns how many there were.
     pub(crate) fn drop_sent(&mut self) -> usize {
         self.outbox.drain(..).count()
     }
@@ -151,7 +151,8 @@ impl PhalanxNode {
     }
 }
 
-/// Returns number 0 after it has joined number 1 on a virtual network.
+/// Returns member 0's state machine after it has formed a cluster with member 1 on a simulated
+/// network.
 fn joined_membership() -> (Membership, Timestamp) {
     let mut network = Network::new(NetworkOptions::default(), 1);
     let nodes = network.add_plain_nodes(2);
@@ -167,7 +168,7 @@ fn joined_membership() -> (Membership, Timestamp) {
     )
 }
 
-/// Returns how many updates fit into a datagram.
+/// Returns how many updates fit in a datagram.
 pub(crate) fn updates_per_datagram() -> usize {
     let mut subjects = vec![9_999];
     while gossip(&subjects, u16::MAX.into()).len() <= DATAGRAM_LEN_MAX {
@@ -176,7 +177,7 @@ pub(crate) fn updates_per_datagram() -> usize {
     subjects.len() - 1
 }
 
-/// Returns a gossip datagram from member 1 about these members with this incarnation.
+/// Builds a gossip datagram from member 1 with an update for each of `subjects`.
 pub(crate) fn gossip(subjects: &[usize], incarnation: u32) -> Vec<u8> {
     let records: Vec<_> = subjects
         .iter()
@@ -185,12 +186,12 @@ pub(crate) fn gossip(subjects: &[usize], incarnation: u32) -> Vec<u8> {
     seal("1", &GossipMessage::Gossip, &records)
 }
 
-/// Returns a ping from member 1, which claims to have the view `view`.
+/// Builds a ping from member 1 with the given view digest.
 pub(crate) fn ping(view: u64) -> Vec<u8> {
     seal("1", &GossipMessage::Ping { probe: 7, view }, &[])
 }
 
-/// Returns the view digest in an ack.
+/// Extracts the view digest from an ack.
 pub(crate) fn view_of_ack(ack: &[u8]) -> u64 {
     let body = GossipBody::decode(datagram::parse(ack).expect("our own datagram").body);
     match body.expect("our own body").message {
@@ -199,8 +200,8 @@ pub(crate) fn view_of_ack(ack: &[u8]) -> u64 {
     }
 }
 
-/// Prints the cost of the MAC for the sender and the recipient of a datagram, and the cost of the
-/// first datagram between two members.
+/// Prints the cost of computing and verifying a datagram's MAC, and of the one-off key agreement
+/// between two members.
 pub(crate) fn print_mac_cost() {
     let [own, other] = [1, 2].map(|seed| GossipKeyPair::from_seed(&[seed; 32]));
     let agreement = other.agreement();
@@ -220,8 +221,8 @@ pub(crate) fn print_mac_cost() {
     println!("pair secret: agreed on in {agreement_time:.2?}");
 }
 
-/// Returns a record. Its id has the same length for every number of members, so that full datagrams
-/// have the same length too.
+/// Builds a member record. Ids are zero-padded so that full datagrams are the same size for every
+/// cluster size.
 fn record(number: usize, incarnation: u32) -> MemberRecord {
     MemberRecord {
         id: MemberId::new(&format!("{number:05}")).expect("digits"),
@@ -255,7 +256,7 @@ fn seal(sender: &str, message: &GossipMessage<'_>, updates: &[MemberRecord]) -> 
     bytes
 }
 
-/// Returns the generation of all members, which is the start of the virtual network.
+/// Returns the generation shared by all members, which is the simulation's start time.
 fn generation() -> Generation {
     Generation::new(NetworkOptions::default().start.as_millis())
 }

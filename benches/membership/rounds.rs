@@ -1,15 +1,16 @@
-//! Rounds in which two sides take turns, so that a busy machine slows both, and their results.
+//! Measures two implementations in alternating rounds, so that background load affects both
+//! equally.
 
 use std::fmt;
 use std::time::{Duration, Instant};
 
-/// The number of rounds. Each side is measured once in each round.
+/// How many times each side is measured.
 const ROUNDS: usize = 21;
 
-/// Measures one batch, and returns the time of one operation.
+/// Runs one batch and returns the time per operation.
 pub(crate) type BatchTimer<'a> = &'a mut dyn FnMut() -> Duration;
 
-/// One comparison with the results of all its rounds.
+/// Both sides' timings for one comparison.
 pub(crate) struct BenchComparison {
     name: String,
     ours: Vec<Duration>,
@@ -17,7 +18,7 @@ pub(crate) struct BenchComparison {
 }
 
 impl BenchComparison {
-    /// Runs both sides in turns. The first round only warms up and does not count.
+    /// Runs the two sides alternately, after an unrecorded warm-up round.
     pub(crate) fn run(name: String, ours: BatchTimer<'_>, theirs: BatchTimer<'_>) -> Self {
         let mut comparison = Self {
             name,
@@ -37,8 +38,8 @@ impl BenchComparison {
         percentile(&self.ours, 50)
     }
 
-    /// Returns `ratio NAME MEDIAN [P10 P90]`, which is foca's time divided by ours for each round.
-    /// Above 1, ours is faster.
+    /// Formats the per-round ratio of foca's time to ours as `ratio NAME MEDIAN [P10 P90]`. Above 1
+    /// means that we are faster.
     pub(crate) fn ratio(&self) -> String {
         let ratios: Vec<_> = self
             .theirs
@@ -63,7 +64,7 @@ impl fmt::Display for BenchComparison {
     }
 }
 
-/// Returns the average time of one call, for `count` calls.
+/// Runs `call` `count` times and returns the mean time per call.
 pub(crate) fn time(count: usize, mut call: impl FnMut(usize)) -> Duration {
     #[expect(clippy::disallowed_methods, reason = "a benchmark measures real time")]
     let start = Instant::now();

@@ -1,4 +1,4 @@
-//! The work that both sides do.
+//! The workload shared by both sides.
 
 use std::net::SocketAddr;
 
@@ -6,27 +6,26 @@ use rand::SeedableRng;
 use rand::seq::index::sample;
 use rand_pcg::Pcg64;
 
-/// The longest datagram of either side, in bytes.
+/// The maximum datagram size for both sides, in bytes.
 pub(crate) const DATAGRAM_LEN_MAX: usize = 1_400;
 
-/// The number of different datagrams.
+/// The number of distinct datagrams in a workload.
 pub(crate) const BATCH: usize = 64;
 
-/// The members of a cluster, and the members that each datagram is about.
+/// A cluster size, and the members that each datagram reports on.
 pub(crate) struct GossipWorkload {
-    /// The number of other members. The measured side has number 0.
+    /// The number of members besides the measured node, which is member 0.
     pub(crate) members: usize,
-    /// The members in each of several datagrams, drawn at random.
+    /// For each datagram, a random selection of members to report on.
     pub(crate) subjects: Vec<Vec<usize>>,
 }
 
 impl GossipWorkload {
-    /// The number of members to which one gossip tick sends. This is the default of Zeebe's
-    /// `gossipFanout`.
+    /// How many members each gossip tick sends to, matching Zeebe's default `gossipFanout`.
     pub(crate) const FAN_OUT: usize = 2;
 
-    /// Creates datagrams with `updates` updates each. Member 1 sends them, and no update is about
-    /// it.
+    /// Plans datagrams containing `updates` updates each. Member 1 is the sender and never a
+    /// subject.
     pub(crate) fn new(members: usize, updates: usize) -> Self {
         let mut rng = Pcg64::seed_from_u64(2);
         let mut draw = || {
@@ -39,14 +38,13 @@ impl GossipWorkload {
         Self { members, subjects }
     }
 
-    /// Returns one datagram after the other. Each has a higher incarnation than all before it, and
-    /// the first one has `first`.
+    /// Cycles through the datagrams, giving each a higher incarnation than the last, starting at
+    /// `first`.
     pub(crate) fn new_updates(&self, first: u16) -> impl Iterator<Item = (&[usize], u16)> {
         self.subjects.iter().map(Vec::as_slice).cycle().zip(first..)
     }
 }
 
-/// Returns a member's address.
 pub(crate) fn addr(number: usize) -> SocketAddr {
     let [.., b, c, d] = number.to_be_bytes();
     SocketAddr::from(([10, b, c, d], 26_502))

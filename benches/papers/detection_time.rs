@@ -1,10 +1,11 @@
-//! The time until members learn that another one is gone, and the number of false positives:
-//! `cargo bench --bench papers -- verdicts [ROW…] [--seeds N] [--from SEED] [--short]`.
+//! Measures how quickly failures are detected, and how often healthy members are declared dead.
 //!
-//! Each row of [`BENCHMARKS`] is a test that runs with many seeds. The table shows its figure, its
-//! limit, and whether it passes. A row is chosen by its name or the beginning of its name.
-//! `--short` skips the rows with 1,000 members and runs at most [`SHORT_RUNS_MAX`] seeds of the
-//! others. `--from` sets the first seed, to show that a limit also holds for other seeds.
+//! Run it with `cargo bench --bench papers -- verdicts [ROW…] [--seeds N] [--from SEED] [--short]`.
+//!
+//! Each row of [`BENCHMARKS`] is run with many seeds, and the output shows its result, its limit
+//! and whether it passed. Select rows by name or prefix. `--short` skips the 1,000-member rows and
+//! caps the rest at [`SHORT_RUNS_MAX`] seeds. `--from` sets the first seed, which is useful for
+//! checking that a limit also holds for other seeds.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::process::ExitCode;
@@ -21,35 +22,34 @@ use super::parallel;
 use super::scale::add_tls_nodes;
 
 const SECOND: Duration = Duration::from_secs(1);
-/// The most runs of a row in the short form. It covers each of the 176 cells of `grid`.
+/// The maximum runs per row with `--short`, enough to cover all 176 cells of `grid`.
 const SHORT_RUNS_MAX: u64 = 200;
 
-/// A measurement and its limit.
+/// A measurement and the limit it must meet.
 struct DetectionBenchmark {
     name: &'static str,
     description: &'static str,
-    /// The number of runs. Each has its own seed.
+    /// The number of runs, each with a different seed.
     runs: u64,
     measure: MeasureFn,
     limit: BenchmarkLimit,
 }
 
-/// Runs a simulation with one seed, and returns the measured value.
+/// Simulates one seed and returns the measured value.
 type MeasureFn = fn(u64) -> Result<f64, InvariantViolation>;
 
-/// The limit that the figures of all runs must keep.
+/// A limit on the combined results of a row's runs.
 #[derive(Clone, Copy)]
 enum BenchmarkLimit {
-    /// The sum of the figures is at most this value. With fewer runs, the limit is lower in
-    /// proportion.
+    /// The results must add up to at most this value, scaled proportionally if fewer seeds are run.
     Sum(f64),
-    /// This percentage of the figures is at most this value.
+    /// The given percentage of results must be at or below the given value.
     Percent(u32, f64),
 }
 
 use BenchmarkLimit::{Percent, Sum};
 
-/// All rows. Times are in seconds, after the fault.
+/// The benchmark table. Times are in seconds from the fault.
 const BENCHMARKS: &[DetectionBenchmark] = &[
     DetectionBenchmark {
         name: "grid",
@@ -133,7 +133,7 @@ const BENCHMARKS: &[DetectionBenchmark] = &[
         description: "900 of 1,000 killed at once",
         runs: 2,
         measure: |seed| detection_time(Network::crash, 1_000, 900, seed),
-        // A process that had no connection with a survivor counts as a silent host.
+        // A killed process with no connection to a survivor looks like a silent host.
         limit: Percent(100, 30.0),
     },
     DetectionBenchmark {
@@ -211,7 +211,7 @@ const BENCHMARKS: &[DetectionBenchmark] = &[
         description: "47 of 50 fall silent at once",
         runs: 200,
         measure: |seed| detection_time(Network::vanish, 50, 47, seed),
-        // About 2 % of all seeds take 30 to 37 s.
+        // About 2% of seeds take 30 to 37 s.
         limit: Percent(95, 30.0),
     },
     DetectionBenchmark {
@@ -419,8 +419,8 @@ const BENCHMARKS: &[DetectionBenchmark] = &[
     },
 ];
 
-/// Runs the rows whose names begin with one of these prefixes, or all of them. Succeeds if all
-/// pass.
+/// Runs the rows matching `prefixes`, or every row if there are none. Fails if any row misses its
+/// limit.
 pub(crate) fn run(
     prefixes: &[&str],
     first_seed: u64,
@@ -449,7 +449,7 @@ pub(crate) fn run(
 }
 
 impl DetectionBenchmark {
-    /// Prints the row, and the seeds that miss the limit if it fails. Returns whether it passes.
+    /// Runs and prints the row, listing the offending seeds if it fails. Returns whether it passed.
     fn run(&self, first_seed: u64, runs: u64) -> bool {
         #[expect(clippy::disallowed_methods, reason = "a benchmark measures real time")]
         let start = std::time::Instant::now();
@@ -494,8 +494,8 @@ impl DetectionBenchmark {
     }
 }
 
-/// Returns a cluster that has formed and is idle. Its age depends on the seed, so that faults begin
-/// at different points of a probe round.
+/// Returns a formed, idle cluster. Its age varies with the seed, so that faults start at different
+/// points in a probe round.
 fn cluster(
     members: u32,
     seed: u64,
@@ -507,8 +507,7 @@ fn cluster(
     Ok((network, nodes))
 }
 
-/// Starts all nodes, waits until they have formed a cluster, and then leaves them alone for a
-/// while.
+/// Starts all nodes, waits for the cluster to form and then lets it idle.
 fn form(network: &mut Network, seed: u64, quiet: Duration) -> Result<(), InvariantViolation> {
     network.start_all();
     let formed = network.run_until(120 * SECOND, SECOND / 2, Network::views_are_complete)?;
@@ -517,7 +516,7 @@ fn form(network: &mut Network, seed: u64, quiet: Duration) -> Result<(), Invaria
     network.run_for(quiet + phase)
 }
 
-/// Returns `count` nodes that depend on the seed, and the others.
+/// Splits off `count` nodes, chosen by the seed, from the rest.
 fn split_nodes(nodes: &[NodeId], count: usize, seed: u64) -> (Vec<NodeId>, Vec<NodeId>) {
     let first = usize::try_from(seed).expect("a small number") * 7 % nodes.len();
     let mut rotated = nodes.to_vec();
@@ -526,7 +525,7 @@ fn split_nodes(nodes: &[NodeId], count: usize, seed: u64) -> (Vec<NodeId>, Vec<N
     (rotated, others)
 }
 
-/// The changes since `start_index` in which one of `observers` declares one of `subjects` dead.
+/// Returns the changes since `start_index` in which an observer declared a subject dead.
 fn deaths<'a>(
     network: &'a Network,
     start_index: usize,
@@ -541,7 +540,7 @@ fn deaths<'a>(
     })
 }
 
-/// Returns 1 if one of these members has declared another of them dead, and 0 otherwise.
+/// Returns 1 if any healthy member declared another healthy member dead, and 0 otherwise.
 fn has_false_deaths(network: &Network, start_index: usize, healthy: &[NodeId]) -> f64 {
     let deaths = deaths(network, start_index, healthy, healthy).count();
     f64::from(u8::from(deaths > 0))
@@ -558,7 +557,7 @@ fn one_way(from: &[NodeId], to: &[NodeId], effect: FaultEffect) -> FaultRule {
     }
 }
 
-/// Runs one cell of the grid. The cells combine sizes of the cluster with faults of one member.
+/// Runs one cell in a grid of cluster sizes and single-member faults.
 fn grid(run: u64) -> Result<f64, InvariantViolation> {
     const MEMBERS: [u32; 8] = [3, 4, 5, 7, 10, 14, 20, 30];
     const LOSSES: [u32; 7] = [30, 40, 50, 60, 70, 80, 90];
@@ -591,7 +590,7 @@ fn lost(percent: u32) -> FaultEffect {
     FaultEffect::Lose(LossModel::percent(percent))
 }
 
-/// Some members lose packets that they send and packets that they should receive, for two minutes.
+/// Applies outbound and inbound packet loss to `bad` members for two minutes.
 fn bad_link(
     members: u32,
     bad: usize,
@@ -611,7 +610,7 @@ fn bad_link(
     Ok(has_false_deaths(&network, start_index, &healthy))
 }
 
-/// Cuts one member off for a time, and lets it return.
+/// Isolates one member for `secs` seconds, then reconnects it.
 fn cut_off(members: u32, secs: u64, seed: u64) -> Result<f64, InvariantViolation> {
     let (mut network, nodes) = cluster(members, seed, 8 * SECOND)?;
     let start_index = network.transcript().entries().len();
@@ -623,8 +622,8 @@ fn cut_off(members: u32, secs: u64, seed: u64) -> Result<f64, InvariantViolation
     Ok(has_false_deaths(&network, start_index, &healthy))
 }
 
-/// A firewall rejects the connections of some members to one other. With every second seed, the
-/// connections that this member already has are reset too.
+/// Simulates a firewall that rejects connections between several members and one target. For odd
+/// seeds, the target's existing connections are reset too.
 fn reject(members: u32, rejected: usize, seed: u64) -> Result<f64, InvariantViolation> {
     let (mut network, nodes) = cluster(members, seed, 15 * SECOND)?;
     let start_index = network.transcript().entries().len();
@@ -642,7 +641,7 @@ fn reject(members: u32, rejected: usize, seed: u64) -> Result<f64, InvariantViol
     Ok(has_false_deaths(&network, start_index, &nodes))
 }
 
-/// Every link loses this percentage of its packets.
+/// Applies the given packet loss to every link.
 fn noise(
     members: u32,
     percent: u32,
@@ -656,7 +655,8 @@ fn noise(
     Ok(has_false_deaths(&network, start_index, &nodes))
 }
 
-/// Silences some members at once. Returns when all others know that, and see all remaining members.
+/// Fails several members simultaneously and returns the seconds until the survivors' views are
+/// correct.
 fn detection_time(
     lose: fn(&mut Network, NodeId),
     members: u32,
@@ -671,7 +671,7 @@ fn detection_time(
     wait_until_only(&mut network, &left)
 }
 
-/// Returns the seconds until these members see only each other as live.
+/// Returns how many seconds it takes until the given members see only each other as live.
 fn wait_until_only(network: &mut Network, left: &[NodeId]) -> Result<f64, InvariantViolation> {
     let is_known = |network: &Network| {
         left.iter()
@@ -684,20 +684,20 @@ fn wait_until_only(network: &mut Network, left: &[NodeId]) -> Result<f64, Invari
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Security {
     Plaintext,
-    /// Each node has a certificate of its own.
+    /// Each node has its own certificate.
     Tls,
 }
 
-/// The figures of one run in which many hosts fall silent at once.
+/// The results of a run in which many hosts fall silent simultaneously.
 #[derive(Clone, Copy)]
 struct LostRack {
-    /// The time until all others know.
+    /// How long it took for every survivor to notice.
     seconds: f64,
-    /// The number of moments at which a node declares members dead, as the mean over the nodes.
+    /// How many separate times a node declared members dead, averaged over the survivors.
     view_changes: f64,
 }
 
-/// Silences some members at once. The result is cached, because two rows use each run.
+/// Silences several members simultaneously. Results are cached because two rows share each run.
 fn lost_rack(
     members: u32,
     gone: usize,
@@ -734,8 +734,8 @@ fn lost_rack(
     Ok(figures)
 }
 
-/// Returns the mean number of datagrams that a member sends in the first 20 s of a partition into
-/// halves.
+/// Splits the cluster in half and returns the mean number of datagrams sent per member over the
+/// first 20 s.
 fn partition_traffic(members: u32, seed: u64) -> Result<f64, InvariantViolation> {
     let (mut network, nodes) = cluster(members, seed, 15 * SECOND)?;
     let sent = |network: &Network| -> u64 {
@@ -751,7 +751,8 @@ fn partition_traffic(members: u32, seed: u64) -> Result<f64, InvariantViolation>
     Ok((sent(&network) - before) as f64 / f64::from(members))
 }
 
-/// Pauses some processes together. Returns 1 if one of them is declared dead, and 0 otherwise.
+/// Pauses several processes simultaneously. Returns 1 if any of them is declared dead, and 0
+/// otherwise.
 fn pause(
     members: u32,
     paused: usize,
@@ -773,7 +774,8 @@ fn pause(
     Ok(f64::from(u8::from(deaths > 0)))
 }
 
-/// 100 members die. A quarter of an hour later, a partition divides the 4 others.
+/// Measures how long four survivors take to heal a partition, about a quarter of an hour after 100
+/// other members died.
 fn churn(seed: u64) -> Result<f64, InvariantViolation> {
     let (mut network, nodes) = cluster(104, seed, 15 * SECOND)?;
     for node in &nodes[4..] {
@@ -787,7 +789,7 @@ fn churn(seed: u64) -> Result<f64, InvariantViolation> {
     Ok(took.map_or(f64::INFINITY, |took| took.as_secs_f64()))
 }
 
-/// Returns how much each member sends per second in an idle cluster.
+/// Returns the datagram traffic per member per second in an idle cluster.
 fn idle_traffic(
     members: u32,
     seed: u64,
@@ -805,7 +807,8 @@ fn idle_traffic(
     Ok(during as f64 / (u64::from(members) * SECS) as f64)
 }
 
-/// Returns how much each member sends per second over UDP and TCP, if all members are voters.
+/// Returns the combined UDP and TCP traffic per member per second in an idle cluster where every
+/// member is a voter.
 fn idle_voter_traffic(
     members: u32,
     seed: u64,

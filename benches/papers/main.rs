@@ -1,14 +1,15 @@
-//! Published experiments, repeated with our state machine: `cargo bench --bench papers -- WHAT`.
+//! Repeats published experiments with our state machine. Run them with
+//! `cargo bench --bench papers -- WHAT`.
 //!
-//! | WHAT | |
+//! | WHAT | measures |
 //! |---|---|
-//! | `cost [MEMBERS…] [--tls]` | the traffic, connections and memory of one node, by default with 10, 64, 100 and 1,000 members |
-//! | `scale [MEMBERS] [--tls] [--uncut]` | about a thousand members join, are divided by a partition, and heal: time and memory. With `--uncut`, they lose a process and a rack instead |
-//! | `swim` | the SWIM paper's table: load, detection, dissemination, false detections |
-//! | `verdicts [ROW…] [--seeds N] [--from SEED] [--short]` | how soon and how correctly members are declared dead, compared with limits |
+//! | `cost [MEMBERS…] [--tls]` | traffic, connections and memory per node, by default for 10, 64, 100 and 1,000 members |
+//! | `scale [MEMBERS] [--tls] [--uncut]` | time and memory for about a thousand members to join and then recover from a partition, or with `--uncut`, from losing a process and a rack |
+//! | `swim` | load, detection time, dissemination time and false positives, as in the SWIM paper |
+//! | `verdicts [ROW…] [--seeds N] [--from SEED] [--short]` | how quickly and accurately members are declared dead, checked against limits |
 //!
-//! Runs use all processors. `PAPERS_JOBS` can set another number of runs at a time. Seeds are
-//! fixed, so every run gives the same figures, except for real times.
+//! Runs are spread across all CPUs unless `PAPERS_JOBS` sets a different number of threads. Seeds
+//! are fixed, so all results except wall-clock times are reproducible.
 
 mod detection_time;
 mod parallel;
@@ -21,7 +22,7 @@ use std::process::ExitCode;
 use cap::Cap;
 use mimalloc::MiMalloc;
 
-/// The allocator of the program, which counts allocated bytes.
+/// The same allocator as the binary, wrapped to count allocated bytes.
 #[global_allocator]
 static ALLOCATOR: Cap<MiMalloc> = Cap::new(MiMalloc, usize::MAX);
 
@@ -40,7 +41,7 @@ fn main() -> ExitCode {
     ExitCode::SUCCESS
 }
 
-/// Reads the names of rows and the number of runs from the arguments, and runs the rows.
+/// Parses the arguments to `verdicts` and runs the selected rows.
 fn run_verdicts(args: &[String]) -> ExitCode {
     let mut rows = Vec::new();
     let mut first_seed = 0;
@@ -49,7 +50,7 @@ fn run_verdicts(args: &[String]) -> ExitCode {
     let mut args = args.iter().map(String::as_str);
     while let Some(arg) = args.next() {
         match arg {
-            // Cargo adds this argument.
+            // Added by Cargo.
             "--bench" => {}
             "--from" => {
                 let seed = args.next().and_then(|seed| seed.parse().ok());

@@ -1,11 +1,11 @@
-//! Runs many experiments on all processors.
+//! Runs experiments in parallel.
 
 use std::num::NonZeroUsize;
 use std::sync::Mutex;
 use std::thread;
 
-/// Runs `run` for every input, and returns the results in the order of the inputs. `PAPERS_JOBS`
-/// sets the number of runs at a time. The default is the number of processors.
+/// Calls `run` on every input and returns the results in input order. Uses one thread per CPU
+/// unless `PAPERS_JOBS` is set.
 pub(crate) fn map<I: Sync, O: Send>(inputs: &[I], run: impl Fn(&I) -> O + Sync) -> Vec<O> {
     let next = Mutex::new(inputs.iter().enumerate());
     let done = Mutex::new(Vec::new());

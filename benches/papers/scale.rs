@@ -1,5 +1,9 @@
-//! A large cluster: `cargo bench --bench papers -- scale [NODES] [--tls] [--uncut]`, and what a node
-//! costs in clusters of several sizes: `cargo bench --bench papers -- cost [MEMBERS…] [--tls]`.
+//! Benchmarks for large clusters.
+//!
+//! `cargo bench --bench papers -- scale [NODES] [--tls]
+//! [--uncut]` puts one large cluster through a series of failures, and
+//! `cargo bench --bench papers -- cost [MEMBERS…] [--tls]` measures the per-node cost at several
+//! cluster sizes.
 
 use std::time::{Duration, Instant};
 
@@ -10,26 +14,27 @@ use phalanx_simulation::{
 
 use super::ALLOCATOR;
 
-/// The time between the starts of two nodes.
+/// The delay between starting consecutive nodes.
 const START_INTERVAL: Duration = Duration::from_millis(1);
-/// The same time for clusters of more than a thousand members. It is longer, because every node
-/// keeps all recent updates.
+/// The delay used above a thousand members, which is longer because every node holds on to all
+/// recent updates.
 const START_INTERVAL_LARGE: Duration = Duration::from_millis(10);
-/// The length of a partition in seconds.
 const PARTITION_SECS: u32 = 20;
-/// The sizes of clusters in the table of costs. 64 is the largest in which all members are connected.
+/// The default cluster sizes for the cost table. 64 is the largest size at which every pair of
+/// members is connected.
 const COST_SIZES: [u32; 4] = [10, 64, 100, 1_000];
-/// The number of hosts in a rack.
 const RACK_HOSTS: usize = 40;
-/// The seconds after the start in which all nodes open their idle connections.
+/// How long to wait after startup for all nodes to open their idle connections.
 const SETTLE_SECS: u32 = 60;
-/// The seconds over which the traffic at rest and that of a join are measured. A new member opens
-/// its idle connections in this time. It is a multiple of the sync interval.
+/// The window for measuring idle and join traffic. It is a multiple of the sync interval, and long
+/// enough for a new member to open its idle connections.
 const WINDOW_SECS: u32 = 40;
 
-/// Lets all nodes join through one contact point, a thousand per second, or a hundred per second in
-/// larger clusters. Then a partition divides them into halves, and ends. This takes 59 more virtual
-/// seconds. With `uncut`, the cluster rests instead, and then loses a process and a rack.
+/// Forms a cluster through a single contact point, then partitions it in half and heals it.
+///
+/// Nodes start at a rate of a thousand per second, or a hundred in larger clusters, and the rest of
+/// the run takes another 59 virtual seconds. With `uncut`, the partition is replaced by an idle
+/// period followed by the loss of a process and a rack.
 pub(crate) fn run(count: u32, tls: bool, uncut: bool) {
     #[expect(clippy::disallowed_methods, reason = "a benchmark measures real time")]
     let start = Instant::now();
@@ -100,7 +105,7 @@ pub(crate) fn run(count: u32, tls: bool, uncut: bool) {
     println!("trace hash {:016x}", network.transcript().trace_hash());
 }
 
-/// Advances time until these members see only each other as live. Returns how long that took.
+/// Runs until the given members see only each other as live, and returns how long that took.
 fn time_until_only(network: &mut Network, nodes: &[NodeId]) -> Duration {
     let is_known = |network: &Network| {
         let sees_all = |node: &NodeId| network.live_members_seen_by(*node) == nodes.len();
@@ -119,10 +124,10 @@ fn mean_connections(network: &Network, nodes: &[NodeId]) -> f64 {
     })
 }
 
-/// Prints a Markdown table of what a node costs in clusters of these sizes, or of [`COST_SIZES`].
+/// Prints a Markdown table of per-node costs for each cluster size, defaulting to [`COST_SIZES`].
 pub(crate) fn print_costs(sizes: &[u32], tls: bool) {
     let sizes = if sizes.is_empty() { &COST_SIZES } else { sizes };
-    // The runs follow each other, because the allocator counts the memory of all threads.
+    // Run sequentially, because the allocator counts memory across all threads.
     let columns: Vec<_> = sizes.iter().map(|count| costs(*count, tls)).collect();
     let titles: Vec<_> = sizes.iter().map(|it| format!("{it} members")).collect();
     println!("| cost for one node | {} |", titles.join(" | "));
@@ -133,7 +138,7 @@ pub(crate) fn print_costs(sizes: &[u32], tls: bool) {
     }
 }
 
-/// Measures one column of the table. Returns the name and the value of each row.
+/// Measures one column of the table, returning each row's name and value.
 fn costs(count: u32, tls: bool) -> Vec<(&'static str, String)> {
     let memory = memory_at_rest(count, tls);
     let (mut network, all) = new_cluster(count + 1, tls);
@@ -188,8 +193,8 @@ fn costs(count: u32, tls: bool) -> Vec<(&'static str, String)> {
     ]
 }
 
-/// Returns the bytes that the state machine of one node has allocated. The nodes of a simulation
-/// share their records, so this drops all others first.
+/// Returns the bytes allocated by one node's state machine. Simulated nodes share their records, so
+/// the other nodes are dropped first.
 fn memory_at_rest(count: u32, tls: bool) -> usize {
     let (mut network, nodes) = new_cluster(count, tls);
     start_nodes(&mut network, &nodes);
@@ -201,16 +206,16 @@ fn memory_at_rest(count: u32, tls: bool) -> usize {
     before - ALLOCATOR.allocated()
 }
 
-/// The traffic that one node has sent.
+/// The traffic sent by one node.
 struct Sent {
-    /// The payload of datagrams and on connections.
+    /// Payload bytes, across both datagrams and connections.
     bytes: u64,
-    /// The datagrams, frames and segments.
+    /// The total number of datagrams, frames and segments.
     packets: u64,
     datagrams: u64,
 }
 
-/// Advances time, and returns what each node has sent meanwhile.
+/// Runs for `secs` seconds and returns what each node sent in that time.
 fn traffic_during(network: &mut Network, nodes: &[NodeId], secs: u32) -> Vec<Sent> {
     let totals = |node: &NodeId| network.traffic(*node).clone();
     let before: Vec<_> = nodes.iter().map(totals).collect();
@@ -236,7 +241,7 @@ fn run_for(network: &mut Network, secs: u32) {
         .expect("no invariant is violated");
 }
 
-/// Returns nodes that have one contact point. They do not run yet.
+/// Creates nodes that share one contact point, without starting them.
 fn new_cluster(count: u32, tls: bool) -> (Network, Vec<NodeId>) {
     let options = NetworkOptions {
         detail: TranscriptDetail::Events,
@@ -251,7 +256,7 @@ fn new_cluster(count: u32, tls: bool) -> (Network, Vec<NodeId>) {
     (network, nodes)
 }
 
-/// Starts nodes one after the other.
+/// Starts the nodes one at a time.
 fn start_nodes(network: &mut Network, nodes: &[NodeId]) {
     let step = if nodes.len() > 1_000 {
         START_INTERVAL_LARGE
@@ -264,7 +269,7 @@ fn start_nodes(network: &mut Network, nodes: &[NodeId]) {
     }
 }
 
-/// Adds nodes with their own certificates of one CA.
+/// Adds nodes that each have their own certificate from a shared CA.
 pub(crate) fn add_tls_nodes(network: &mut Network, count: u32) -> Vec<NodeId> {
     const DAY: Duration = Duration::from_secs(86_400);
     let now = network.now();

@@ -1,6 +1,8 @@
-//! The SWIM paper's figures (Das, Gupta, Motivala, DSN 2002), with the state machine of production.
-//! It is set up as in the paper, with one relay and periods of 2 s. Updates travel only on probes,
-//! and there are no connections and no Lifeguard.
+//! Reproduces the experiments from the SWIM paper (Das, Gupta, Motivala, DSN 2002) with the
+//! production state machine.
+//!
+//! The setup follows the paper, with one relay and a 2 s protocol period. Updates are only
+//! piggybacked on probes, and both connections and Lifeguard are disabled.
 
 use std::num::NonZeroUsize;
 use std::time::Duration;
@@ -12,28 +14,27 @@ use phalanx_simulation::{
     plain_options,
 };
 
-/// The length of a period, the paper's T.
+/// The protocol period, called T in the paper.
 pub(crate) const PERIOD: Duration = Duration::from_secs(2);
 const NEVER: Duration = Duration::from_secs(1_000_000);
 
-/// The settings of a group that may differ from the paper's experiments.
+/// The parameters that vary between experiments.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct SwimExperimentSetup {
-    /// The number of members.
     pub(crate) members: u32,
-    /// The number of relays for an indirect probe, the paper's k.
+    /// The number of relays per indirect probe, called k in the paper.
     pub(crate) relays: usize,
-    /// The length of a suspicion.
+    /// The suspicion timeout.
     pub(crate) suspicion: Duration,
 }
 
-/// Returns the length of a suspicion in the paper, which is 3 · ⌈ln(n + 1)⌉ periods.
+/// Returns the paper's suspicion timeout of 3 · ⌈ln(n + 1)⌉ periods.
 pub(crate) fn suspicion_periods(members: u32) -> u32 {
     3 * f64::from(members + 1).ln().ceil() as u32
 }
 
 impl SwimExperimentSetup {
-    /// Returns the paper's own settings.
+    /// Returns the settings used in the paper.
     pub(crate) fn new(members: u32) -> Self {
         Self {
             members,
@@ -60,7 +61,7 @@ impl SwimExperimentSetup {
     }
 }
 
-/// A group that has formed and then lost its connections. Only datagrams are left.
+/// A group whose connections are cut once it has formed, leaving only datagrams.
 pub(crate) struct SwimGroup {
     pub(crate) network: Network,
     pub(crate) nodes: Vec<NodeId>,
@@ -85,8 +86,7 @@ impl SwimGroup {
 
     fn empty(seed: u64) -> Self {
         let options = NetworkOptions {
-            // A probe over a connection must fail before the period ends, because there are no
-            // connections.
+            // With connections cut, TCP probes must time out before the period ends.
             connect_timeout: PERIOD / 10,
             ..NetworkOptions::default()
         };
@@ -106,7 +106,7 @@ impl SwimGroup {
         self.nodes.push(node);
     }
 
-    /// Lets this number of periods pass.
+    /// Advances time by `periods` protocol periods.
     pub(crate) fn run(&mut self, periods: u32) {
         self.network
             .run_for(PERIOD * periods)
@@ -131,8 +131,7 @@ impl SwimGroup {
         self.network.transcript().entries().len()
     }
 
-    /// Returns the changes since `start_index` in which members set the state of `subject` to
-    /// `state`.
+    /// Returns the changes since `start_index` in which a member moved `subject` to `state`.
     fn changes(
         &self,
         start_index: usize,
@@ -148,8 +147,8 @@ impl SwimGroup {
     }
 }
 
-/// Returns how many datagrams each member sends per period in an idle group. The expected value is
-/// 2, a ping and an ack.
+/// Returns how many datagrams each member sends per period in an idle group. This should be 2, one
+/// ping and one ack.
 pub(crate) fn load(members: u32, periods: u32) -> f64 {
     let mut group = SwimGroup::new(SwimExperimentSetup::new(members), 1);
     let before = group.datagrams();
@@ -158,28 +157,27 @@ pub(crate) fn load(members: u32, periods: u32) -> f64 {
     sent / f64::from(members) / f64::from(periods)
 }
 
-/// The results of a crash.
+/// How quickly one crash was detected.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct CrashDetectionResult {
-    /// The period after the crash in which the first probe failed, counted from 1.
+    /// The period in which a probe first failed, counting from 1 after the crash.
     pub(crate) period: u32,
-    /// The time from the first suspicion to the death, at the member that suspected first.
+    /// How long the first member to suspect the crash took to declare it dead.
     pub(crate) suspicion: Duration,
-    /// The time from the first suspicion until half of the others know it.
+    /// How long the suspicion took to reach half of the other members.
     pub(crate) half: Duration,
-    /// The time from the first suspicion until all others know it.
+    /// How long the suspicion took to reach all other members.
     pub(crate) all: Duration,
 }
 
-/// Crashes one member after the other in a group of `members`, until a quarter is left.
+/// Crashes members one at a time until only a quarter of the group is left.
 pub(crate) fn crashes(members: u32, seed: u64) -> Vec<CrashDetectionResult> {
     let setup = SwimExperimentSetup::new(members);
     let mut group = SwimGroup::new(setup, seed);
     let count = group.nodes.len() * 3 / 4;
     (0..count)
         .filter_map(|number| {
-            // The pauses differ, so that crashes happen at different points of the members'
-            // periods.
+            // Vary the delay so that crashes land at different points in the protocol period.
             let pause = PERIOD.mul_f64(number as f64 * 0.618 % 1.0);
             group
                 .network
@@ -211,7 +209,8 @@ fn crash(group: &mut SwimGroup, setup: SwimExperimentSetup) -> Option<CrashDetec
     })
 }
 
-/// Returns the period after the crash in which the probe began that failed at its end.
+/// Returns the period in which the failed probe started, given that a probe takes a full period to
+/// fail.
 fn periods_begun(suspected_after: Duration) -> u32 {
     let probed_after = suspected_after.saturating_sub(PERIOD);
     (probed_after.as_secs_f64() / PERIOD.as_secs_f64())
@@ -219,8 +218,8 @@ fn periods_begun(suspected_after: Duration) -> u32 {
         .max(1.0) as u32
 }
 
-/// Returns the share of probes of live members that fail, with `loss` percent of packets lost and k
-/// relays.
+/// Returns the fraction of probes to live members that fail, given `loss` percent packet loss and
+/// the number of relays.
 pub(crate) fn false_detections(loss: u32, relays: usize, periods: u32) -> f64 {
     let members = 32;
     let suspicion = NEVER;
@@ -250,16 +249,16 @@ pub(crate) fn false_detections(loss: u32, relays: usize, periods: u32) -> f64 {
     (after.0 - before.0) as f64 / (after.1 - before.1) as f64
 }
 
-/// Returns the paper's formula for this share. A probe fails if no ack comes directly or through
-/// any of k relays.
+/// Returns the false positive rate predicted by the paper, where a probe fails if no ack arrives
+/// either directly or through any relay.
 pub(crate) fn expected_false_detections(loss: u32, relays: usize) -> f64 {
     let q = 1.0 - f64::from(loss) / 100.0;
     let exponent = i32::try_from(relays).expect("few relays");
     (1.0 - q.powi(2)) * (1.0 - q.powi(4)).powi(exponent)
 }
 
-/// 17 processes join one after the other within 80 s, while a tenth of all datagrams is lost.
-/// Returns how many members the first one sees after 175 s.
+/// Joins 17 processes over 80 s with 10% datagram loss, and returns how many members the first
+/// process sees after 175 s.
 pub(crate) fn group_under_loss(suspicion: Duration, seed: u64) -> usize {
     let setup = SwimExperimentSetup {
         members: 17,

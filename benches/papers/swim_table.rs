@@ -1,4 +1,4 @@
-//! The SWIM paper's table: `cargo bench --bench papers -- swim`.
+//! Prints our results alongside the SWIM paper's. Run it with `cargo bench --bench papers -- swim`.
 
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use super::swim::{
     group_under_loss, load, suspicion_periods,
 };
 
-/// The sizes of the paper's groups.
+/// The group sizes used in the paper.
 const SIZES: [u32; 7] = [8, 16, 24, 32, 40, 48, 56];
 
 pub(crate) fn run() {

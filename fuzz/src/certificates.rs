@@ -1,6 +1,6 @@
-//! Certificate chains as peers send them, and PEM files.
+//! Fuzz targets for peer certificate chains and PEM files.
 //!
-//! The keys come from fixed bytes, so that all runs trust the same CA.
+//! Keys are derived from fixed bytes so that every run trusts the same CA.
 
 use std::sync::LazyLock;
 
@@ -15,8 +15,10 @@ use rcgen::{
 };
 use rustls::pki_types::{CertificateDer, PrivatePkcs8KeyDer};
 
-/// Reads a chain, and checks it like the chain of a peer in a handshake. Random bytes have no valid
-/// signature of the CA, so only the key of the one certificate that it has signed may be accepted.
+/// Verifies the input as if a peer had presented it as its chain in a handshake.
+///
+/// The fuzzer can't forge the CA's signature, so any accepted chain must have the key of the only
+/// certificate the CA has issued.
 pub fn chain(bytes: &[u8]) {
     let CertFixture { trust, chain, now } = &*FIXTURE;
     let presented: Vec<_> = split_certificates(bytes);
@@ -37,7 +39,7 @@ pub fn chain(bytes: &[u8]) {
     }
 }
 
-/// Reads a PEM file, and checks it like the next chain file of a node.
+/// Parses the input as PEM and checks it as a node's new chain file.
 pub fn pem(bytes: &[u8]) {
     let CertFixture { trust, now, .. } = &*FIXTURE;
     let _ = trust.candidate(bytes, *now);
@@ -49,8 +51,8 @@ pub fn pem(bytes: &[u8]) {
     }
 }
 
-/// Splits bytes into certificates at their DER lengths. A remainder without a valid length counts
-/// as one certificate.
+/// Splits the input into certificates using their DER lengths. Any remainder without a valid length
+/// is treated as one last certificate.
 fn split_certificates(mut bytes: &[u8]) -> Vec<CertificateDer<'_>> {
     let mut certificates = Vec::new();
     while !bytes.is_empty() {
@@ -85,7 +87,7 @@ static FIXTURE: LazyLock<CertFixture> = LazyLock::new(|| {
         },
         ..TlsPem::default()
     };
-    // This time is in 2030. rcgen's certificates are valid from 1975 to 4096.
+    // A time in 2030, well within rcgen's default validity of 1975 to 4096.
     let now = Timestamp::from_secs(1_900_000_000);
     let (trust, _) = TlsContext::from_pem(&pem, now).expect("certificates that were just made");
     CertFixture {
@@ -95,7 +97,7 @@ static FIXTURE: LazyLock<CertFixture> = LazyLock::new(|| {
     }
 });
 
-/// Returns the chain file and the key of a node. They are the same in each run.
+/// Returns a node's chain file and key, which are identical in every run.
 fn node_pem_files() -> [String; 2] {
     let mut ca = CertificateParams::default();
     ca.distinguished_name.push(DnType::CommonName, "authority");
@@ -114,7 +116,8 @@ fn node_pem_files() -> [String; 2] {
     [chain, node_key.serialize_pem()]
 }
 
-/// Returns an Ed25519 key. Its signatures need no random numbers (RFC 8410, section 7).
+/// Builds an Ed25519 key from fixed bytes (RFC 8410, section 7). Ed25519 is used because its
+/// signatures are deterministic.
 fn key(secret: u8) -> KeyPair {
     let header = [
         0x30, 0x2e, 2, 1, 0, 0x30, 5, 6, 3, 0x2b, 0x65, 0x70, 4, 0x22, 4, 0x20,
@@ -124,7 +127,7 @@ fn key(secret: u8) -> KeyPair {
     KeyPair::from_pkcs8_der_and_sign_algo(&der, &rcgen::PKCS_ED25519).expect("a key")
 }
 
-/// Returns the accepted chain.
+/// Returns seed inputs based on the trusted chain.
 #[must_use]
 pub fn seeds() -> Vec<Vec<u8>> {
     let chain: Vec<_> = certificates_from_pem(node_pem_files()[0].as_bytes()).expect("a chain");
@@ -134,7 +137,7 @@ pub fn seeds() -> Vec<Vec<u8>> {
     ]
 }
 
-/// Returns the chain file and the key.
+/// Returns the chain file and key as seed inputs.
 #[must_use]
 pub fn pem_seeds() -> Vec<Vec<u8>> {
     node_pem_files().map(String::into_bytes).into()

@@ -1,14 +1,14 @@
-//! The event stream that the command line reads from a management port. hyper reads the HTTP around
-//! it, and serde the JSON in it.
+//! Fuzz target for the CLI's event stream parser. The surrounding HTTP is left to hyper, and the
+//! JSON payloads to serde.
 
-// The command line is a program, so its modules cannot be imported.
+// The CLI is a binary crate, so its modules have to be included by path.
 #[path = "../../src/cli/client/sse_parser.rs"]
 mod parser;
 
 use parser::SseParser;
 
-/// Parses an event stream whole and in chunks, and compares the results. The first byte is the
-/// chunk length.
+/// Checks that parsing a stream in chunks gives the same result as parsing it whole. The first byte
+/// sets the chunk size.
 pub fn parse(bytes: &[u8]) {
     let Some((chunk_len, stream)) = bytes.split_first() else {
         return;
@@ -26,7 +26,7 @@ pub fn parse(bytes: &[u8]) {
     assert_eq!(chunked.partial_len(), 0);
 }
 
-/// Returns an event stream with each kind of line.
+/// Returns a seed stream containing every kind of line.
 #[must_use]
 pub fn seeds() -> Vec<Vec<u8>> {
     let stream = "event: snapshot\nid: 7-1\ndata: {\"members\":[{\"id\":\"1\"}]}\n\n:\n\nevent: lagged\nid: 7-2\ndata: {\"count\":\ndata: 3}\n\n";

@@ -1,4 +1,4 @@
-//! Datagrams and frames.
+//! Fuzz targets for datagrams and frames.
 
 use phalanx_gossip::member::{
     ClusterOrigin, Generation, Incarnation, Lifecycle, MemberId, MemberRecord, Metadata,
@@ -23,7 +23,7 @@ use phalanx_gossip::wire::update::{
     encode_accusation, encode_record, encode_signed_body, record_body,
 };
 
-/// Reads a datagram, its body and all updates in it.
+/// Decodes a datagram, including its body and every update in it.
 pub fn datagram(bytes: &[u8]) {
     let Ok(datagram) = datagram::parse(bytes) else {
         return;
@@ -69,8 +69,9 @@ fn check_update(update: &UpdateRef<'_>) {
     }
 }
 
-/// Reads a frame, and everything inside it that is decoded later. The length in the header is
-/// corrected, because random bytes rarely have the right one.
+/// Decodes a frame, including any contents that are normally decoded later.
+///
+/// The header's length field is fixed up first, since random input would rarely get it right.
 pub fn frame(bytes: &[u8]) {
     let _ = CorrelationId::from_prefix(bytes);
     let Some((header, payload)) = bytes.split_first_chunk::<FRAME_HEADER_LEN>() else {
@@ -157,7 +158,7 @@ fn check_record(bytes: &[u8]) {
     }
 }
 
-/// Returns a plain and a tagged datagram with updates of each kind.
+/// Returns seed datagrams, with and without a MAC, containing every kind of update.
 #[must_use]
 pub fn datagram_seeds() -> Vec<Vec<u8>> {
     [false, true]
@@ -181,7 +182,7 @@ pub fn datagram_seeds() -> Vec<Vec<u8>> {
         .into()
 }
 
-/// Returns one frame of most kinds.
+/// Returns seed frames covering most frame kinds.
 #[must_use]
 pub fn frame_seeds() -> Vec<Vec<u8>> {
     let join = JoinId([5; 16]);
@@ -315,7 +316,7 @@ pub fn frame_seeds() -> Vec<Vec<u8>> {
         .collect()
 }
 
-/// Appends a field, as a later version may.
+/// Appends an unknown field, as a future version might.
 fn with_unknown_field(mut bytes: Vec<u8>) -> Vec<u8> {
     bytes.extend([0xff; 3]);
     bytes
@@ -350,7 +351,7 @@ fn sample_body() -> Vec<u8> {
         &mut bytes,
     );
     bytes.extend(encode_record(&record(), &[9; SIGNATURE_LEN]));
-    // An update of the reserved kind.
+    // An update with the reserved kind.
     bytes.extend([250, 2, 7, 7]);
     let longer = with_unknown_field(record_body(&record()));
     bytes.extend(encode_signed_body(&longer, &[]));

@@ -1,18 +1,18 @@
-//! Fuzz targets for all code that reads untrusted input.
+//! Fuzz targets for all code that parses untrusted input.
 //!
-//! Each function here takes any bytes, and panics if a property does not hold. `cargo fuzz` calls
-//! them from `fuzz_targets`. The program of this package calls them with the inputs of `corpus` and
-//! with mutated copies of them, and needs no nightly compiler. `tests/scripts/fuzz.sh` runs both.
+//! Each target accepts arbitrary bytes and panics if a property is violated. `cargo fuzz` runs them
+//! through `fuzz_targets`, while this package's binary runs them on the inputs in `corpus` and on
+//! simple mutations, without needing a nightly compiler. `tests/scripts/fuzz.sh` does both.
 //!
-//! | target | reads | besides "no panic" |
+//! | target | input | checks, besides not panicking |
 //! |---|---|---|
-//! | `event_stream` | the event stream of a management port | the result does not depend on where the bytes are cut |
-//! | `certificates` | certificate chains, as in a handshake | only the node's own key is ever trusted |
-//! | `datagrams` | datagrams, their bodies and updates | a header encodes to the same bytes, and both readers of updates agree |
-//! | `frames` | frames of members and joiners, and what they contain | what was decoded survives a round trip |
-//! | `messages` | a connection of messages, with compressed payloads | frames survive a round trip, and the peer's limits hold |
-//! | `pem` | PEM files, as `/certificates/check` takes them | certificates survive a round trip |
-//! | `unauthenticated` | every input that peers can cause at a node without TLS | each input has few effects |
+//! | `event_stream` | a management port's event stream | chunk boundaries don't affect the result |
+//! | `certificates` | certificate chains from a handshake | only the node's own key is ever trusted |
+//! | `datagrams` | datagrams, with their bodies and updates | headers re-encode to the same bytes, and both update decoders agree |
+//! | `frames` | frames from members and joiners, with their contents | decoded values survive a round trip |
+//! | `messages` | a message connection, including compressed payloads | frames survive a round trip, and the peer can't exceed its limits |
+//! | `pem` | PEM files, as sent to `/certificates/check` | certificates survive a round trip |
+//! | `unauthenticated` | any input that peers can send to a plaintext node | each input produces a bounded number of outputs |
 
 pub mod certificates;
 pub mod event_stream;
@@ -20,18 +20,18 @@ pub mod gossip;
 pub mod messages;
 pub mod unauthenticated;
 
-/// A fuzz target with its seed inputs.
+/// A fuzz target and its seed inputs.
 pub struct FuzzTarget {
-    /// The name of the binary and of the folder in `corpus`.
+    /// The name of the target's binary and of its directory in `corpus`.
     pub name: &'static str,
     /// Runs the target on arbitrary bytes.
     pub run: fn(&[u8]),
-    /// Returns inputs that reach deep into the code. They are created each time, because the layout
-    /// of the bytes may change.
+    /// Returns inputs that reach deep into the code. They are generated on each run so that they
+    /// keep up with changes to the wire format.
     pub seeds: fn() -> Vec<Vec<u8>>,
 }
 
-/// All targets.
+/// All fuzz targets.
 pub const TARGETS: [FuzzTarget; 7] = [
     target("event_stream", event_stream::parse, event_stream::seeds),
     target("certificates", certificates::chain, certificates::seeds),

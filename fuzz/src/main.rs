@@ -1,11 +1,11 @@
-//! Calls each target with its whole corpus, and then with mutated copies of these inputs.
+//! Runs each fuzz target on its whole corpus, and then on random mutations of it.
 //!
 //! ```text
 //! phalanx-fuzz [SECONDS [SEED]]      mutated copies for this time for each target
 //! ```
 //!
-//! First, the program writes the valid inputs of each target into its corpus. An input that breaks
-//! a target is kept there too.
+//! Each target's seed inputs are written to its corpus first. Any input that causes a failure is
+//! saved there too.
 
 use std::error::Error;
 use std::path::Path;
@@ -63,8 +63,8 @@ fn main() -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
-/// Returns a copy of one input with some random bytes, and sometimes with the tail of another
-/// input.
+/// Picks an input and overwrites a few random bytes, sometimes splicing in the tail of another
+/// input first.
 fn mutate(rng: &mut Pcg64, inputs: &[Vec<u8>]) -> Vec<u8> {
     let mut pick = || inputs.choose(rng).cloned().unwrap_or_default();
     let mut input = pick();

@@ -1,4 +1,4 @@
-//! Connections that carry messages.
+//! Fuzz target for message connections.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +13,8 @@ use phalanx_messages::{
 };
 use phalanx_time::Timestamp;
 
-/// Feeds a peer's bytes to a session, and handles the calls and streams that result.
+/// Feeds the input to a session as if a peer had sent it, and handles the resulting calls and
+/// streams.
 pub fn connection(bytes: &[u8]) {
     check_frames(bytes);
     native_connection(bytes);
@@ -37,7 +38,7 @@ pub fn connection(bytes: &[u8]) {
     assert!(!session.has_output());
 }
 
-/// Feeds the same frames to a session with native streams, as QUIC does.
+/// Feeds the same frames to a session that uses native streams, as it would over QUIC.
 fn native_connection(bytes: &[u8]) {
     let options = SessionOptions {
         native_streams: true,
@@ -103,7 +104,7 @@ fn handle_event(session: &mut MessageSession, now: Timestamp, event: SessionEven
     }
 }
 
-/// Returns the frames up to the first one that is not valid.
+/// Decodes frames, stopping at the first invalid one.
 fn frames(mut bytes: &[u8]) -> impl Iterator<Item = (SessionFrameHeader, SessionFrame)> {
     std::iter::from_fn(move || {
         let header = SessionFrameHeader::decode(bytes).ok()??;
@@ -114,7 +115,7 @@ fn frames(mut bytes: &[u8]) -> impl Iterator<Item = (SessionFrameHeader, Session
     })
 }
 
-/// Reads the frames without a connection.
+/// Checks that each frame survives a round trip, without involving a session.
 fn check_frames(bytes: &[u8]) {
     for (header, frame) in frames(bytes) {
         let encoded = encode(header.id, &frame);
@@ -134,7 +135,7 @@ fn encode(id: u64, frame: &SessionFrame) -> Vec<u8> {
     out.into()
 }
 
-/// Returns the bytes of a peer that makes two calls, one of them compressed, and writes to a
+/// Returns a seed input in which a peer makes two calls, one of them compressed, and writes to a
 /// stream.
 #[must_use]
 pub fn seeds() -> Vec<Vec<u8>> {

@@ -1,18 +1,18 @@
-//! A node without TLS that receives any input from others.
+//! Fuzz target that sends arbitrary input to a node with TLS disabled.
 //!
-//! The bytes are a list of steps. The first byte of each step is its kind:
+//! The input is a sequence of steps, each starting with a byte that selects its kind:
 //!
-//! | byte | step | then |
+//! | byte | step | followed by |
 //! |---|---|---|
-//! | 0 | a datagram comes | length `u16`, bytes |
-//! | 1 | a connection is open | number `u8` |
-//! | 2 | a frame comes | number `u8`, kind `u8`, length `u16`, payload |
-//! | 3 | a connection is gone | number `u8` |
+//! | 0 | a datagram arrives | length `u16`, bytes |
+//! | 1 | a connection opens | connection `u8` |
+//! | 2 | a frame arrives | connection `u8`, kind `u8`, length `u16`, payload |
+//! | 3 | a connection closes | connection `u8` |
 //! | 4 | time passes | milliseconds `u16` |
-//! | 5 | a port was tried | number `u8`, whether it is closed `u8` |
+//! | 5 | a port check completes | check `u8`, whether the port is closed `u8` |
 //!
-//! The valid inputs are recorded at a node that another one joins and leaves. The recording can be
-//! replayed, because the random numbers of each node come from a fixed seed.
+//! The seed input is a recording of what one node receives while a second node joins and leaves. It
+//! can be replayed because both nodes use fixed random seeds.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::SocketAddr;
@@ -32,7 +32,7 @@ use phalanx_protocol::membership::{
 };
 use phalanx_time::Timestamp;
 
-/// Decodes the bytes as steps, and applies them to one node.
+/// Decodes the input as steps and applies them to a node.
 pub fn drive_node(mut bytes: &[u8]) {
     let mut host = FuzzNode::new(0);
     host.core.join(host.now, &[]);
@@ -46,18 +46,18 @@ pub fn drive_node(mut bytes: &[u8]) {
             outputs.len()
         );
     }
-    // The node must work after any input.
+    // The node must keep working after any input.
     for _ in 0..100 {
         host.apply(&FuzzStep::Time(1_000));
         host.outputs();
     }
 }
 
-/// An upper bound on the outputs of one step. A step may have a few outputs for each member, but an
-/// input can describe only a few members.
+/// The maximum outputs per step. A step may produce a few outputs per member, but an input can only
+/// describe so many members.
 const OUTPUTS_MAX: usize = 10_000;
 
-/// An input of a node.
+/// One input to the node.
 #[derive(Clone, Debug)]
 enum FuzzStep {
     Datagram(Vec<u8>),
@@ -134,7 +134,7 @@ fn read_length_prefixed(bytes: &mut &[u8]) -> Option<Vec<u8>> {
     Some(payload.to_vec())
 }
 
-/// A node that is driven according to its contract.
+/// A driver that upholds the state machine's contract, whatever the input.
 struct FuzzNode {
     now: Timestamp,
     wakeup: Option<Timestamp>,
@@ -236,7 +236,7 @@ impl FuzzNode {
         }
     }
 
-    /// Returns all outputs of the node.
+    /// Drains the node's outputs.
     fn outputs(&mut self) -> Vec<MembershipOutput> {
         let mut outputs = Vec::new();
         loop {
@@ -274,11 +274,11 @@ fn frame(kind: u8, payload: &[u8]) -> Option<Frame> {
     Frame::decode(header, payload).ok()
 }
 
-/// Records the inputs of a node while a second node joins, probes it for some seconds, and leaves.
+/// Records a node's inputs while a second node joins, probes it for a few seconds and leaves.
 #[must_use]
 pub fn seeds() -> Vec<Vec<u8>> {
     let mut hosts = [FuzzNode::new(0), FuzzNode::new(1)];
-    // The other end of each connection.
+    // Maps each connection to its id on the other host.
     let mut remote_ends = BTreeMap::new();
     let mut accepted = [0, 0];
     let mut record = Vec::new();
@@ -321,7 +321,8 @@ pub fn seeds() -> Vec<Vec<u8>> {
                             let encoded = frame.encode().expect("the frame fits");
                             let mut payload = encoded[FRAME_HEADER_LEN..].to_vec();
                             let end = link_number(remote_ends[&(host, link)]);
-                            // A later version may add frames after the handshake, and fields.
+                            // Simulate a future version by adding unknown frames after the
+                            // handshake, and unknown fields.
                             if !frame.is_handshake() {
                                 steps.push_back((other, FuzzStep::Frame(end, 0xff, vec![7])));
                             }

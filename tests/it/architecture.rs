@@ -1,5 +1,7 @@
-//! Checks the architecture: the layers of modules, the tables in `ARCHITECTURE.md`, and the shape
-//! of the public API. Cargo itself refuses cycles between packages.
+//! Enforces the architecture by scanning the source code.
+//!
+//! These tests check module layering, the tables in `ARCHITECTURE.md` and the shape of the public
+//! API. Cargo already rules out cycles between packages.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -9,7 +11,7 @@ use std::process::Command;
 use phalanx_test_support::repository;
 use regex::Regex;
 
-/// The packages below `src`. The other files there are the package `phalanx`.
+/// The packages under `src`. All other files there belong to the `phalanx` package.
 const PACKAGES: [&str; 10] = [
     "admin",
     "cli",
@@ -47,7 +49,7 @@ const NODE_LAYERS: &[&str] = &[
 /// These modules only support tests, so they are exempt from the layering.
 const NODE_TEST_SUPPORT: [&str; 2] = ["doctest", "next_release"];
 
-/// The most names on the first page of the documentation, including modules.
+/// The maximum number of items, including modules, on the front page of the API docs.
 const FIRST_PAGE_NAMES_MAX: usize = 40;
 /// The maximum number of types that the facade exports across all its modules.
 const EXPORTED_TYPES_MAX: usize = 105;
@@ -124,7 +126,7 @@ fn functions_named_in_architecture_md_exist() {
     }
 }
 
-/// The first page of the API documentation must stay short.
+/// Keeps the front page of the API docs short.
 #[test]
 fn crate_root_export_count_stays_within_limit() {
     let names = exported();
@@ -149,7 +151,7 @@ fn exported_type_count_stays_within_limit() {
     assert!(names.len() <= EXPORTED_TYPES_MAX, "{names:#?}");
 }
 
-/// Otherwise, replacing bincode would be a breaking release.
+/// If they did, replacing bincode would be a breaking change.
 #[test]
 fn exported_types_do_not_implement_bincode_traits() {
     let implementation =
@@ -171,7 +173,7 @@ fn exported_types_do_not_implement_bincode_traits() {
     }
 }
 
-/// Otherwise, adding a field to a variant would be a breaking release.
+/// Without this, adding a field to a variant would be a breaking change.
 #[test]
 fn event_and_error_variants_are_non_exhaustive() {
     let variant = Regex::new(r"(.*)\n    ([A-Z]\w+)(?: => \w+)? \{\n").unwrap();
@@ -215,7 +217,7 @@ fn public_type_names_are_unique() {
     assert_eq!(distinct.len(), names.len(), "{names:#?}");
 }
 
-/// Returns the types that the facade exports, each with its module.
+/// Returns the types that the facade exports, prefixed with their modules.
 fn exported() -> Vec<String> {
     let (_, facade) = sources("phalanx")
         .into_iter()
@@ -246,10 +248,10 @@ fn exported() -> Vec<String> {
     names
 }
 
-/// Otherwise, a new variant would be a breaking release.
+/// Without this, adding a variant would be a breaking change.
 #[test]
 fn public_enums_are_non_exhaustive() {
-    // Every reader of one of these must know all of its variants.
+    // These are exhaustive on purpose, since callers have to handle every variant.
     let closed = [
         "DeliveryStatus",
         "LiveChange",
@@ -264,7 +266,7 @@ fn public_enums_are_non_exhaustive() {
     let mut count = 0;
     for package in PACKAGES {
         for (path, code) in sources(package) {
-            // The `Request` of frames is not the exported one, which is a struct.
+            // The wire-level `Request` enum is unrelated to the exported `Request` struct.
             if path.ends_with("wire/frame/request.rs") {
                 continue;
             }
@@ -284,8 +286,7 @@ fn public_enums_are_non_exhaustive() {
     assert!(count > 20, "{count}");
 }
 
-/// Their `Debug` output must be readable, because a program prints it if its `main` returns the
-/// error.
+/// An error returned from `main` is printed with `Debug`, so that output has to be readable.
 #[test]
 fn public_errors_have_readable_debug_output() {
     let errors: BTreeSet<String> = exported()
@@ -304,7 +305,7 @@ fn public_errors_have_readable_debug_output() {
             }
         }
     }
-    // This error has nothing but its text.
+    // This error contains nothing but its message.
     readable.insert("HandlerError".to_owned());
     assert!(errors.len() > 12, "{errors:?}");
     let missing: Vec<_> = errors.difference(&readable).collect();
@@ -333,7 +334,7 @@ fn only_dev_dependencies_enable_fault_injection() {
     assert!(!of_users.contains("fault-injection"), "{of_users}");
 }
 
-/// Otherwise, a program could compile in debug builds and fail to compile in release builds.
+/// If one did, an application could compile in debug mode but not in release mode.
 #[test]
 fn no_item_depends_on_debug_assertions() {
     for package in PACKAGES.into_iter().chain(["phalanx"]) {
@@ -380,7 +381,7 @@ fn import_scanner_follows_super_to_the_crate_root() {
     }
 }
 
-/// Returns the code of one package as paths and texts, without unit tests.
+/// Returns the path and contents of each source file in a package, excluding unit tests.
 fn sources(package: &str) -> Vec<(PathBuf, String)> {
     let src = repository().join("src");
     let (root, others): (PathBuf, Vec<PathBuf>) = match package {
@@ -402,7 +403,7 @@ fn sources(package: &str) -> Vec<(PathBuf, String)> {
         .collect()
 }
 
-/// Returns the modules that a file declares for tests only, as paths without `.rs`.
+/// Returns the test-only modules that a file declares, as paths without the `.rs` extension.
 fn test_modules(file: &Path) -> Vec<PathBuf> {
     let is_root = ["lib.rs", "main.rs", "mod.rs"]
         .iter()
@@ -443,7 +444,7 @@ fn collect(dir: &Path, others: &[PathBuf], files: &mut Vec<PathBuf>) {
     }
 }
 
-/// Returns a file without comments, and without items that are compiled only for tests.
+/// Strips comments and test-only items from a source file.
 fn without_tests(source: &str) -> String {
     let mut code = String::new();
     let mut lines = source.lines();
@@ -459,7 +460,7 @@ fn without_tests(source: &str) -> String {
     code
 }
 
-/// Skips one item. It begins and ends at this indentation.
+/// Skips one item, which must begin and end at `indent`.
 fn skip_item<'a>(lines: &mut impl Iterator<Item = &'a str>, indent: usize) {
     for line in lines {
         let bare = line.trim_start();
@@ -488,7 +489,7 @@ fn root_imports(path: &Path, code: &str) -> BTreeSet<String> {
     imports_of(&code.replace(&"super::".repeat(depth), "crate::"))
 }
 
-/// Returns the names that directly follow `crate::` in code.
+/// Returns every name that directly follows `crate::` in `code`.
 fn imports_of(code: &str) -> BTreeSet<String> {
     code.match_indices("crate::")
         .flat_map(|(at, found)| names(&code[at + found.len()..]))

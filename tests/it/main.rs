@@ -1,8 +1,8 @@
-//! Integration tests of the library, the binary and the book.
+//! Integration tests for the library, the binary and the book.
 //!
-//! Tests of nodes in this process run on the simulated network, unless they test the operating
-//! system. The others use loopback sockets without fixed ports, and wait for conditions with a
-//! generous timeout.
+//! In-process nodes run on the simulated network unless the test is about the operating system. All
+//! other tests use loopback sockets, avoid fixed ports and poll for conditions with a generous
+//! timeout.
 
 #![allow(clippy::unwrap_used, reason = "a panic fails the test")]
 #![cfg_attr(
@@ -16,7 +16,7 @@
 
 mod api;
 mod architecture;
-// The commands of the book are run with the GNU tools.
+// The book's commands need the GNU tools.
 #[cfg(target_os = "linux")]
 mod book;
 // These tests send signals to processes.

@@ -1,8 +1,8 @@
-//! Certificates for tests whose subject is not the certificates themselves.
+//! Certificates for tests that need TLS but aren't about the certificates themselves.
 //!
-//! All keys are Ed25519 keys that are derived from names. Their signatures are deterministic, so a
-//! simulated run with them can be repeated. The certificates are valid from 1975 to 4096, which
-//! covers both the real and the virtual clock.
+//! All keys are Ed25519 keys derived from names. Their signatures are deterministic, which keeps
+//! simulated runs reproducible. The certificates are valid from 1975 to 4096, covering both real
+//! and virtual time.
 
 use std::sync::atomic::{AtomicU32, Ordering};
 
@@ -10,38 +10,38 @@ use rcgen::{
     BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair, KeyUsagePurpose,
 };
 
-/// A certificate authority. Names and key seeds have at most 32 bytes.
+/// A certificate authority for tests. Names and key seeds are limited to 32 bytes.
 pub struct TestCa {
     issuer: CertifiedIssuer<'static, KeyPair>,
     key_seed: Vec<u8>,
     issued: AtomicU32,
 }
 
-/// A certificate and its key, as PEM.
+/// A PEM-encoded certificate and its key.
 #[derive(Clone, Debug)]
 pub struct TestCertificate {
-    /// The certificate alone.
+    /// The certificate on its own.
     pub leaf: String,
-    /// The certificate, followed by that of its issuer.
+    /// The certificate followed by its issuer's.
     pub chain: String,
     /// The private key.
     pub key: String,
 }
 
 impl TestCa {
-    /// Creates a root CA. Two CAs with the same name are the same.
+    /// Creates a root CA with a key derived from `name`, so the same name always gives the same CA.
     #[must_use]
     pub fn new(name: &str) -> Self {
         Self::with_key(name, name.as_bytes())
     }
 
-    /// Creates a root CA whose key does not depend on its name.
+    /// Creates a root CA with a key derived from `key_seed` instead of its name.
     #[must_use]
     pub fn with_key(name: &str, key_seed: &[u8]) -> Self {
         Self::create(name, key_seed, None)
     }
 
-    /// Creates a CA that this one has signed.
+    /// Creates an intermediate CA signed by this one.
     #[must_use]
     pub fn intermediate(&self, name: &str) -> Self {
         Self::create(name, name.as_bytes(), Some(self))
@@ -63,12 +63,12 @@ impl TestCa {
         }
     }
 
-    /// Issues a certificate for a host name, with a new key.
+    /// Issues a certificate for `host` with a new key.
     pub fn issue(&self, host: &str) -> TestCertificate {
         self.issue_with(&CertificateParams::new([host.to_owned()]).unwrap())
     }
 
-    /// Issues a certificate with any names, dates and usages, with a new key.
+    /// Issues a certificate with custom names, dates and usages, and a new key.
     pub fn issue_with(&self, params: &CertificateParams) -> TestCertificate {
         let number = self.issued.fetch_add(1, Ordering::Relaxed) + 1;
         let mut key_seed = pad(&self.key_seed);
@@ -78,7 +78,7 @@ impl TestCa {
         self.issue_for_key(params, &key_seed)
     }
 
-    /// Issues a certificate for the key of this seed.
+    /// Issues a certificate for the key derived from `key_seed`.
     pub fn issue_for_key(&self, params: &CertificateParams, key_seed: &[u8]) -> TestCertificate {
         let key = key(key_seed);
         let leaf = params.signed_by(&key, &self.issuer).unwrap().pem();
@@ -96,7 +96,7 @@ impl TestCa {
 }
 
 impl TestCertificate {
-    /// Creates a self-signed certificate without host names, for the key of this seed.
+    /// Creates a self-signed certificate with no host names, using the key derived from `key_seed`.
     #[must_use]
     pub fn self_signed(key_seed: &[u8]) -> Self {
         let key = key(key_seed);
@@ -109,7 +109,8 @@ impl TestCertificate {
     }
 }
 
-/// Returns the key of a seed. An Ed25519 key is 32 bytes behind a fixed header (RFC 8410 §7).
+/// Derives an Ed25519 key, which is encoded as a fixed header followed by the 32-byte seed (RFC
+/// 8410 §7).
 fn key(seed: &[u8]) -> KeyPair {
     const HEADER: &[u8] = b"\x30\x2e\x02\x01\x00\x30\x05\x06\x03\x2b\x65\x70\x04\x22\x04\x20";
     KeyPair::try_from([HEADER, &pad(seed)].concat()).unwrap()

@@ -1,9 +1,9 @@
-//! Compares tables in `docs/` with the code.
+//! Keeps the generated tables in `docs/` in sync with the code.
 
 use std::{env, fs};
 
-/// Checks that `expected` is between the marks of `name` on a page. With `UPDATE_DOCS=1`, it is
-/// written there instead.
+/// Asserts that `page` contains `expected` between the markers for `name`. With `UPDATE_DOCS=1`,
+/// updates the page instead.
 pub fn assert_doc_table(page: &str, name: &str, expected: &str) {
     let file = crate::repository().join(page);
     let text = fs::read_to_string(&file).unwrap();

@@ -1,6 +1,7 @@
-//! Helpers that the tests of all packages share.
+//! Test helpers shared by all packages.
 //!
-//! This package uses no other package of Phalanx, so that the tests of each of them can use it.
+//! This package doesn't depend on any other part of Phalanx, so every package can use it in its
+//! tests.
 
 #![allow(clippy::unwrap_used, reason = "a panic fails the test")]
 
@@ -16,7 +17,7 @@ pub use doc_tables::assert_doc_table;
 pub use seeds::{quick_or_full, seeds};
 pub use skip::{is_installed, require, require_open_files, skip};
 
-/// Returns the top directory of the repository.
+/// Returns the repository's root directory.
 #[must_use]
 pub fn repository() -> &'static Path {
     let package = Path::new(env!("CARGO_MANIFEST_DIR"));

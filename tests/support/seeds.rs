@@ -1,23 +1,26 @@
-//! Chooses the seeds of randomized tests.
+//! Seed selection for randomized tests.
 
 use std::env;
 
-/// Returns the seeds to run, and prints each one before its turn, so that a failure shows its seed.
+/// Returns the seeds to run, printing each as it's yielded so that a failure shows which one was in
+/// use.
 ///
-/// `all` has the seeds of the test's full form. The variable `PHALANX_SEEDS` chooses:
+/// `all` is the test's full set of seeds. The `PHALANX_SEEDS` variable selects which seeds actually
+/// run:
 ///
 /// | value | seeds |
 /// |---|---|
-/// | none | the first of `all`, which keeps `cargo test` quick |
-/// | `all` | all of `all`, as `.ci/run extended` does |
+/// | unset | only the first in `all`, to keep `cargo test` quick |
+/// | `all` | everything in `all`, as in `.ci/run extended` |
 /// | `100` | 1 to 100 |
-/// | `7..9` | 7 to 9, with both ends |
+/// | `7..9` | 7 to 9, inclusive |
 ///
-/// A seed that has once found a fault must always run, so its test names it without this function.
+/// A seed that once found a bug should always run, so list it directly instead of passing it
+/// through this function.
 ///
 /// # Panics
 ///
-/// If the variable has another form.
+/// Panics if `PHALANX_SEEDS` is set to anything else.
 pub fn seeds(all: impl IntoIterator<Item = u64>) -> impl ExactSizeIterator<Item = u64> {
     let chosen = choose(env::var("PHALANX_SEEDS").ok().as_deref(), all);
     let chosen =
@@ -27,8 +30,9 @@ pub fn seeds(all: impl IntoIterator<Item = u64>) -> impl ExactSizeIterator<Item 
         .inspect(|seed| println!("PHALANX_SEEDS={seed}..{seed}"))
 }
 
-/// Returns `full` with `PHALANX_SEEDS=all`, and otherwise `quick`, which is the smallest count or
-/// length that shows the behaviour.
+/// Returns `full` if `PHALANX_SEEDS=all` is set, and `quick` otherwise.
+///
+/// `quick` should be the smallest count or length that still demonstrates the behaviour.
 pub fn quick_or_full<T>(quick: T, full: T) -> T {
     let is_full = env::var("PHALANX_SEEDS").is_ok_and(|value| value == "all");
     if is_full { full } else { quick }

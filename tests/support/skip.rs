@@ -1,25 +1,25 @@
-//! Reports tests that cannot run on this machine.
+//! Reporting for tests that can't run on this machine.
 
 use std::io::{self, Write};
 use std::process::{Command, Stdio};
 use std::thread;
 
-/// Reports that the current test, or a part of it, does not run because this machine lacks
+/// Reports that all or part of the current test is being skipped because this machine lacks
 /// something. `missing` completes the line `skipped: TEST needs …`.
 ///
-/// The test harness has no way to skip a test that has started, so such a test counts as passed.
-/// This line is then the only trace, and `.ci/run` reads it.
+/// The test harness can't skip a test once it has started, so the test will count as passed. This
+/// line, which `.ci/run` looks for, is the only sign that it didn't run.
 pub fn skip(missing: &str) {
     let test = thread::current();
     let line = format!(
         "skipped: {} needs {missing}\n",
         test.name().unwrap_or("a test")
     );
-    // The harness hides what `eprintln!` prints in a test that passes, but not a direct write.
+    // The harness captures `eprintln!` output from passing tests, but not direct writes.
     io::stderr().write_all(line.as_bytes()).unwrap();
 }
 
-/// Returns whether a program is installed, and reports a [`skip`] if it is not.
+/// Returns whether `program` is installed, reporting a [`skip`] if it isn't.
 #[must_use]
 pub fn require(program: &str) -> bool {
     let is_installed = is_installed(program);
@@ -29,8 +29,8 @@ pub fn require(program: &str) -> bool {
     is_installed
 }
 
-/// Raises this process's limit of open files to at least `count`. Returns whether that is permitted,
-/// and reports a [`skip`] if it is not.
+/// Raises this process's open file limit to at least `count`. If that isn't permitted, reports a
+/// [`skip`] and returns `false`.
 #[must_use]
 #[cfg_attr(not(unix), expect(unused_variables, reason = "there is no such limit"))]
 pub fn require_open_files(count: u64) -> bool {
@@ -50,8 +50,10 @@ pub fn require_open_files(count: u64) -> bool {
     true
 }
 
-/// Returns whether a program is installed. `openssl` counts only if it is OpenSSL 3 or later, because
-/// the LibreSSL of macOS lacks options that the tests use.
+/// Returns whether `program` is installed.
+///
+/// For `openssl`, only OpenSSL 3 or later counts, since the LibreSSL that ships with macOS lacks
+/// options that the tests use.
 #[must_use]
 pub fn is_installed(program: &str) -> bool {
     let mut command = Command::new(program);

@@ -1,9 +1,10 @@
-//! The memory of an idle connection for messages, measured with a counting allocator:
-//! `cargo bench --manifest-path benches/peers/Cargo.toml --bench memory`.
+//! Measures the memory used by an idle message connection, using a counting allocator.
 //!
-//! Some nodes know each other. Then each sends one request to every other node, which makes one
-//! connection for each pair. After that they are silent. The additional memory is divided by the
-//! number of ends of connections. It does not include the kernel's memory for sockets.
+//! Run it with `cargo bench --manifest-path benches/peers/Cargo.toml --bench memory`.
+//!
+//! Once a cluster has formed, one request is sent between each pair of nodes to open a connection,
+//! which is then left idle. The increase in memory is divided by the number of connection ends.
+//! Kernel socket memory isn't included.
 
 use std::alloc::System;
 use std::time::Duration;
@@ -16,11 +17,10 @@ use phalanx::{HandlerError, Node, Request};
 #[global_allocator]
 static ALLOCATOR: Cap<System> = Cap::new(System, usize::MAX);
 
-/// This number of nodes makes 210 connections.
+/// Enough nodes for 210 connections.
 const NODES: usize = 21;
 const NODES_SHORT: usize = 5;
-/// The time in which the lowest value of allocated memory is searched. Short-lived memory does not
-/// count.
+/// How long to sample memory usage. Taking the minimum filters out short-lived allocations.
 const SAMPLING_TIME: Duration = Duration::from_secs(3);
 
 #[tokio::main]
@@ -87,7 +87,7 @@ fn connections(node: &Node) -> usize {
         .connections
 }
 
-/// Returns the lowest value of allocated memory within some time.
+/// Returns the lowest memory usage seen during the sampling period.
 async fn min_allocated() -> usize {
     let until = tokio::time::Instant::now() + SAMPLING_TIME;
     let mut least = usize::MAX;

@@ -1,8 +1,10 @@
-//! The traffic of metadata, beside chitchat. Fifty members have 200 keys with 20 kB each. First
-//! nothing changes, and then each member changes one key every 5 s.
+//! Compares metadata traffic with chitchat's.
 //!
-//! It counts all bytes on the loopback interface of Linux, including the headers of TLS, TCP, UDP,
-//! IP and Ethernet. So it needs a network namespace of its own:
+//! Fifty members each publish 200 keys totalling 20 kB. Traffic is measured first while nothing
+//! changes, and then while every member changes one key every 5 s.
+//!
+//! The benchmark counts every byte on Linux's loopback interface, including TLS, TCP, UDP, IP and
+//! Ethernet headers, so it needs its own network namespace:
 //!
 //! ```text
 //! cargo bench -p peers --features chitchat --bench metadata --no-run
@@ -21,11 +23,11 @@ use tokio::time::{Instant, interval, sleep};
 
 const MEMBERS: usize = 50;
 const KEYS: usize = 200;
-/// The time between two changes of one member.
+/// How often each member changes a key.
 const CHANGE_INTERVAL: Duration = Duration::from_secs(5);
-/// The length of each measurement.
+/// How long each measurement lasts.
 const PERIOD: Duration = Duration::from_secs(20);
-/// The time in which Phalanx opens its idle connections.
+/// How long to wait for Phalanx to open its idle connections.
 const WARM_UP: Duration = Duration::from_secs(30);
 
 #[tokio::main]
@@ -34,7 +36,7 @@ async fn main() -> Result<(), BoxError> {
     chitchat().await
 }
 
-/// Returns a key and a value with 100 bytes together. Each `round` has another value.
+/// Returns a key and value totalling 100 bytes. The value differs for each `round`.
 fn entry(member: usize, key: usize, round: usize) -> (String, String) {
     let word = |n| short_hash(format!("{member} {key} {round} {n}").as_bytes());
     let mut value: String = (0..6).map(|n| format!("{:016x}", word(n))).collect();
@@ -102,7 +104,8 @@ async fn chitchat() -> Result<(), BoxError> {
     measure("chitchat with gossip every second", set, is_known).await
 }
 
-/// Prints the traffic for each member. `is_known` returns whether all members have a value.
+/// Measures and prints the traffic per member. `is_known` checks whether a value has reached every
+/// member.
 async fn measure(
     name: &str,
     set: impl AsyncFn(usize, &str, &str),
@@ -133,7 +136,7 @@ async fn measure(
     Ok(())
 }
 
-/// Returns the kilobytes that each member sends in a second, while `work` runs.
+/// Returns the kilobytes per second sent by each member while `work` runs.
 async fn traffic(work: impl Future<Output = ()>) -> Result<f64, BoxError> {
     let (before, began) = (loopback_bytes()?, Instant::now());
     work.await;

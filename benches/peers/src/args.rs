@@ -1,22 +1,20 @@
-//! [`BenchArgs`]: the selected benchmarks, and their length.
+//! Command-line arguments for the benchmarks.
 
 use std::env;
 
-/// The normal number of rounds of a benchmark.
 const ROUNDS: usize = 21;
-/// The number of rounds with `--short`.
 const ROUNDS_SHORT: usize = 3;
 
-/// The arguments of the command line: names that select benchmarks, and `--short`.
+/// The benchmark name filters and the `--short` flag.
 #[derive(Clone, Debug)]
 pub struct BenchArgs {
     names: Vec<String>,
-    /// True if the run must only show that the benchmarks work.
+    /// Whether this is only a quick smoke test.
     pub is_short: bool,
 }
 
 impl BenchArgs {
-    /// Returns the arguments of this process.
+    /// Parses this process's arguments.
     #[must_use]
     pub fn new() -> Self {
         let (options, names): (Vec<_>, _) =
@@ -27,19 +25,20 @@ impl BenchArgs {
         }
     }
 
-    /// Returns whether a benchmark with this name is selected.
+    /// Returns whether the named benchmark should run.
     #[must_use]
     pub fn wants(&self, name: &str) -> bool {
         self.names.is_empty() || self.names.iter().any(|it| name.contains(it.as_str()))
     }
 
-    /// Returns the number of rounds.
+    /// Returns how many rounds to run.
     #[must_use]
     pub const fn rounds(&self) -> usize {
         if self.is_short { ROUNDS_SHORT } else { ROUNDS }
     }
 
-    /// Returns the number of operations in a round. With `--short`, it is a sixteenth of `full`.
+    /// Returns the number of operations per round, which is `full`, or a sixteenth of it with
+    /// `--short`.
     #[must_use]
     pub const fn amount(&self, full: usize) -> usize {
         if self.is_short { full / 16 } else { full }

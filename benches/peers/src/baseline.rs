@@ -1,5 +1,4 @@
-//! The same sockets without Phalanx: TCP, TLS over TCP, and a QUIC stream, with the same options as
-//! ours.
+//! Bare TCP, TLS and QUIC connections, configured like ours, to use as baselines.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
@@ -14,19 +13,19 @@ use tokio_rustls::{TlsAcceptor, TlsConnector};
 use crate::BoxError;
 use crate::fixture::{BenchFixture, PEER_NAME, SUITE, TransportMode};
 
-/// Both ends of a connection. The dialer's end is the first one.
+/// Both ends of a connection, dialer first.
 pub type ConnectionEnds = (Box<dyn AsyncDuplex>, Box<dyn AsyncDuplex>);
 
-/// A stream that a task can read and write.
+/// A bidirectional stream that can be moved to another task.
 pub trait AsyncDuplex: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<S: AsyncRead + AsyncWrite + Send + Unpin> AsyncDuplex for S {}
 
-/// Opens a connection over loopback, and returns both ends.
+/// Opens a loopback connection and returns both ends.
 ///
 /// # Errors
 ///
-/// If the connection fails.
+/// Returns an error if the connection can't be established.
 pub async fn connect(
     fixture: &BenchFixture,
     mode: TransportMode,
@@ -44,11 +43,11 @@ pub async fn connect(
     }
 }
 
-/// Opens a TLS connection over loopback, and returns both ends.
+/// Opens a loopback TLS connection and returns both ends.
 ///
 /// # Errors
 ///
-/// If the connection fails.
+/// Returns an error if the connection can't be established or negotiates the wrong cipher suite.
 pub async fn tls(
     fixture: &BenchFixture,
     alpn: &[u8],
@@ -83,7 +82,7 @@ async fn tcp() -> Result<(TcpStream, TcpStream), BoxError> {
     Ok((dialer, accepted.0))
 }
 
-/// Returns the first stream of a QUIC connection, which exists as long as the stream does.
+/// Opens a QUIC connection and returns its first stream, which keeps the connection alive.
 async fn quic(fixture: &BenchFixture) -> Result<ConnectionEnds, BoxError> {
     let local_addr = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
     let transport = Arc::new(quic_transport());
@@ -102,7 +101,7 @@ async fn quic(fixture: &BenchFixture) -> Result<ConnectionEnds, BoxError> {
     };
     let (dialed, accepted) = tokio::try_join!(async { Ok(connecting.await?) }, accepting)?;
     let (mut send, recv) = dialed.open_bi().await?;
-    // The other end learns of a stream when its first byte arrives.
+    // The peer doesn't see a stream until its first byte arrives.
     send.write_all(&[0]).await?;
     let (other_send, mut other_recv) = accepted.accept_bi().await?;
     other_recv.read_exact(&mut [0]).await?;
@@ -112,8 +111,8 @@ async fn quic(fixture: &BenchFixture) -> Result<ConnectionEnds, BoxError> {
     ))
 }
 
-/// Returns the settings of `phalanx_node::transport::quic` for an authenticated connection, but
-/// with a larger window for the stream.
+/// Mirrors the settings that `phalanx_node::transport::quic` uses for authenticated connections,
+/// but with a larger stream window.
 fn quic_transport() -> TransportConfig {
     let mut config = TransportConfig::default();
     config

@@ -1,5 +1,4 @@
-//! [`BenchFixture`]: one CA, and the certificates and cipher suite that both sides of a comparison
-//! use.
+//! Provides the CA, certificates and cipher suite shared by both sides of a comparison.
 
 use std::num::NonZeroU32;
 use std::sync::Arc;
@@ -19,28 +18,28 @@ use rustls::{ClientConfig, RootCertStore, ServerConfig};
 
 use crate::BoxError;
 
-/// The cipher suite of both sides. It is the one that rustls prefers. The other side accepts no
-/// other suite, and a check confirms it on our connections.
+/// The cipher suite used by both sides, and rustls's first preference. Both sides' TLS connections
+/// are checked to have negotiated it.
 pub const SUITE: &str = "TLS13_AES_256_GCM_SHA384";
-/// The name in the other side's certificate.
+/// The name in the baseline server's certificate.
 pub const PEER_NAME: &str = "localhost";
 
-/// A name that all our nodes' certificates have.
+/// The name in every Phalanx node's certificate.
 const NODE_NAME: &str = "node";
 
-/// The transport and the security of our connections.
+/// The transport to measure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TransportMode {
     /// TCP without TLS.
     Plain,
     /// TLS 1.3 over TCP.
     Tls,
-    /// QUIC.
+    /// QUIC, which always uses TLS.
     Quic,
 }
 
 impl TransportMode {
-    /// Returns its part of a benchmark's name.
+    /// Returns the label used in benchmark names.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
@@ -51,23 +50,23 @@ impl TransportMode {
     }
 }
 
-/// A CA that exists as long as the benchmark.
+/// A throwaway CA for creating nodes and baseline TLS configurations.
 pub struct BenchFixture {
     ca: CertifiedIssuer<'static, KeyPair>,
 }
 
-/// A certificate and its key, as PEM.
+/// A PEM-encoded certificate chain and key.
 struct IssuedCert {
     chain: String,
     key: String,
 }
 
 impl BenchFixture {
-    /// Creates a CA.
+    /// Generates a new CA.
     ///
     /// # Errors
     ///
-    /// If no key can be created.
+    /// Returns an error if key generation fails.
     pub fn new() -> Result<Self, BoxError> {
         let mut params = CertificateParams::default();
         params.distinguished_name.push(DnType::CommonName, "peers");
@@ -78,14 +77,14 @@ impl BenchFixture {
         })
     }
 
-    /// Starts nodes that know each other.
+    /// Starts `count` nodes and waits for them to form a cluster.
     ///
     /// # Errors
     ///
-    /// If a node does not start.
+    /// Returns an error if a node fails to start.
     pub async fn nodes(&self, mode: TransportMode, count: usize) -> Result<Vec<Node>, BoxError> {
         let messaging = MessagingConfig {
-            // This is longer than any benchmark.
+            // Longer than any benchmark runs.
             idle_timeout: Duration::from_secs(3_600),
             // The slow-streams benchmark opens more streams than the default allows.
             streams_max: NonZeroU32::new(32).expect("not zero"),
@@ -119,11 +118,11 @@ impl BenchFixture {
         Ok(nodes)
     }
 
-    /// Returns the TLS settings of the other side's listeners.
+    /// Returns the TLS configuration for a baseline server.
     ///
     /// # Errors
     ///
-    /// If no certificate can be created.
+    /// Returns an error if a certificate can't be issued.
     pub fn server_config(&self, alpn: &[u8]) -> Result<ServerConfig, BoxError> {
         let issued = self.issue(PEER_NAME)?;
         let chain = CertificateDer::pem_slice_iter(issued.chain.as_bytes())
@@ -138,11 +137,11 @@ impl BenchFixture {
         Ok(config)
     }
 
-    /// Returns the TLS settings of the other side's dialers, which trust the CA.
+    /// Returns the TLS configuration for a baseline client, which trusts the CA.
     ///
     /// # Errors
     ///
-    /// If no truststore can be created.
+    /// Returns an error if the truststore can't be built.
     pub fn client_config(&self, alpn: &[u8]) -> Result<ClientConfig, BoxError> {
         let mut roots = RootCertStore::empty();
         roots.add(self.ca.der().clone())?;
@@ -180,17 +179,17 @@ impl BenchFixture {
     }
 }
 
-/// Returns a member's id.
+/// Converts a node number to its member id.
 #[must_use]
 pub fn id(number: usize) -> MemberId {
     MemberId::new(&number.to_string()).expect("a number is an id")
 }
 
-/// Checks that messages between these two nodes use the transport that is measured.
+/// Checks that a node's messages are really using the transport being measured.
 ///
 /// # Errors
 ///
-/// If they use another one. The error names it.
+/// Returns an error naming the transport if it isn't the expected one.
 pub fn check_transport(node: &Node, mode: TransportMode) -> Result<(), BoxError> {
     let connections = node.connections();
     let connection = connections
@@ -201,7 +200,7 @@ pub fn check_transport(node: &Node, mode: TransportMode) -> Result<(), BoxError>
     let matches_mode = match mode {
         TransportMode::Plain => connection.transport == Transport::Tcp && suite.is_none(),
         TransportMode::Tls => connection.transport == Transport::Tcp && suite == Some(SUITE),
-        // quinn does not report the agreed suite. Both sides prefer the same one.
+        // quinn doesn't report the negotiated suite, but both sides have the same preference.
         TransportMode::Quic => connection.transport == Transport::Quic,
     };
     if matches_mode {
@@ -217,8 +216,8 @@ fn alive(node: &Node) -> usize {
     alive.count()
 }
 
-/// Returns a provider with one suite for connections. The first packets of QUIC must use another
-/// suite (RFC 9001, section 5.2), so that one is in the list too, with lower priority.
+/// Returns a provider that prefers `SUITE`. AES-128 is included as well because QUIC requires it
+/// for Initial packets (RFC 9001, section 5.2).
 fn provider() -> Arc<CryptoProvider> {
     Arc::new(CryptoProvider {
         cipher_suites: vec![

@@ -1,11 +1,11 @@
-//! The parts that the benchmarks share.
+//! Shared support code for the benchmarks.
 //!
-//! | module | owns |
+//! | module | provides |
 //! |---|---|
-//! | `args` | the selected benchmarks, and their length |
-//! | `baseline` | the same sockets without Phalanx: TCP, TLS, QUIC |
-//! | `ratio` | rounds in which two sides take turns, and their results |
-//! | `fixture` | certificates, and nodes that know each other |
+//! | `args` | benchmark selection and run length |
+//! | `baseline` | bare TCP, TLS and QUIC connections |
+//! | `ratio` | alternating rounds and their results |
+//! | `fixture` | certificates and ready-made clusters |
 
 mod args;
 pub mod baseline;
@@ -15,5 +15,5 @@ pub mod ratio;
 pub use args::BenchArgs;
 pub use bytes::Bytes;
 
-/// The error of a benchmark.
+/// The error type used throughout the benchmarks.
 pub type BoxError = Box<dyn std::error::Error + Send + Sync>;

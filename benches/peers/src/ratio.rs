@@ -1,5 +1,7 @@
-//! [`RatioBenchmark`]: rounds in which two sides take turns, so that a busy machine slows both, and
-//! their results.
+//! Compares Phalanx with a baseline in alternating rounds, so that background load affects both
+//! equally.
+//!
+//! Each benchmark prints one line:
 //!
 //! ```text
 //! ratio NAME MEDIAN [P10 P90]  goal >= 0.90: met    ours 1.2 GiB/s, bare 1.3 GiB/s
@@ -9,18 +11,18 @@ use std::fmt;
 
 use crate::{BenchArgs, BoxError};
 
-/// The goal for the median of the ratios.
+/// The target for a benchmark's median ratio.
 #[derive(Clone, Copy, Debug)]
 pub enum RatioGoal {
-    /// The ratio should be at least this value, because higher figures are better.
+    /// Higher is better, and the ratio should be at least this value.
     AtLeast(f64),
-    /// The ratio should be at most this value, because lower figures are better.
+    /// Lower is better, and the ratio should be at most this value.
     AtMost(f64),
-    /// There is no goal. The ratio is only printed.
+    /// The ratio is reported for information only.
     None,
 }
 
-/// The unit of the two sides' figures.
+/// The unit in which both sides are measured.
 #[derive(Clone, Copy, Debug)]
 pub enum MeasurementUnit {
     /// Bytes per second.
@@ -34,19 +36,19 @@ pub enum MeasurementUnit {
 /// A benchmark that divides our result by the baseline's in each round.
 #[derive(Clone, Debug)]
 pub struct RatioBenchmark {
-    /// The name of the benchmark.
+    /// The benchmark's name.
     pub name: String,
-    /// The name of the other side.
+    /// The baseline's name.
     pub peer: &'static str,
-    /// The unit of both figures.
+    /// The unit of both measurements.
     pub unit: MeasurementUnit,
-    /// The goal for the ratio.
+    /// The target for the ratio.
     pub goal: RatioGoal,
     rounds: Vec<(f64, f64)>,
 }
 
 impl RatioBenchmark {
-    /// Creates a benchmark without results.
+    /// Creates a benchmark that hasn't been run yet.
     #[must_use]
     pub fn new(
         name: impl Into<String>,
@@ -63,12 +65,13 @@ impl RatioBenchmark {
         }
     }
 
-    /// Measures all rounds and prints the ratio. Each round returns our figure and the other
-    /// side's. The first round only warms up and does not count.
+    /// Runs a warm-up round followed by the measured rounds, then prints the ratio.
+    ///
+    /// `round` returns our measurement followed by the baseline's.
     ///
     /// # Errors
     ///
-    /// If a round fails.
+    /// Returns an error if any round fails.
     pub async fn measure(
         mut self,
         args: &BenchArgs,
@@ -126,7 +129,7 @@ impl MeasurementUnit {
     }
 }
 
-/// Returns a percentile of figures, or `NaN` if there are none.
+/// Returns the given percentile of `figures`, or `NaN` if there are none.
 pub fn percentile(figures: impl Iterator<Item = f64>, percent: usize) -> f64 {
     let mut sorted: Vec<f64> = figures.collect();
     sorted.sort_by(f64::total_cmp);

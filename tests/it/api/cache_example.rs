@@ -1,5 +1,7 @@
-//! Tests of the cache in `examples/cache.rs`. Members join and leave while clients write and read,
-//! and no write may be lost. After faults, no value may be stale.
+//! Tests the cache in `examples/cache.rs`.
+//!
+//! No write may be lost while members join and leave under load, and no value may be stale once
+//! faults have healed.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -23,7 +25,7 @@ const KEYS: usize = 200;
 const ROUNDS: usize = 10;
 const WRITERS: usize = 2;
 
-/// The members that clients can use.
+/// The members currently available to clients.
 struct CacheCluster {
     network: Testbed,
     caches: Mutex<Vec<Arc<Cache>>>,
@@ -36,7 +38,7 @@ impl CacheCluster {
         self.caches.lock().unwrap().push(cache);
     }
 
-    /// Lets the oldest members leave, all at the same time.
+    /// Makes the `count` oldest members leave simultaneously.
     async fn leave(&self, count: usize) {
         let leaving: JoinSet<_> = {
             let mut caches = self.caches.lock().unwrap();
@@ -45,7 +47,7 @@ impl CacheCluster {
         leaving.join_all().await;
     }
 
-    /// Sends the request to a random member.
+    /// Reads or writes `key` through a random member, retrying until it succeeds.
     async fn access(&self, rng: &mut Pcg64, key: &str, new: Option<&str>) -> String {
         loop {
             let cache = {
@@ -61,8 +63,9 @@ impl CacheCluster {
     }
 }
 
-/// Writes to the keys of one writer in turn, and reads any key after each write. It stops when each
-/// key has an acknowledged value and `has_ended` is true. Returns these values.
+/// Cycles through one writer's keys, reading back a random key after each write.
+///
+/// Stops once `has_ended` is set and every key has an acknowledged value, and returns those values.
 async fn write(
     cluster: Arc<CacheCluster>,
     writer: usize,
@@ -99,7 +102,7 @@ fn cache_keeps_writes_during_membership_churn() {
         let write = |writer| tokio::spawn(write(Arc::clone(&cluster), writer, has_ended.clone()));
         let writers: Vec<_> = (0..WRITERS).map(write).collect();
         for round in 0..ROUNDS {
-            // First two members join while one leaves, then one joins while two leave.
+            // Alternate between two joining while one leaves, and one joining while two leave.
             let (joining, leaving) = [(2, 1), (1, 2)][round % 2];
             let join = |number| Arc::clone(&cluster).join(format!("{round}.{number}"));
             let joining: JoinSet<_> = (0..joining).map(join).collect();
@@ -179,8 +182,8 @@ fn cache_returns_no_stale_value_after_heal() {
     });
 }
 
-/// Runs a test on the cache without its fix. Returns the text of the failure, which takes the name
-/// of the test from the thread.
+/// Runs `test` with the cache's bug reintroduced and returns the failure message. The message takes
+/// the test's name from the thread name.
 fn failure_without_fix(name: &str, test: fn()) -> String {
     let thread = thread::Builder::new().name(format!("api::cache_example::{name}"));
     let running = thread.spawn(move || {
@@ -200,7 +203,7 @@ fn partition_test_finds_stale_value() {
     assert!(text.contains(" is still green"), "{text}");
 }
 
-/// The tutorial shows the failure and the report of this run.
+/// The tutorial shows this run's failure message and report.
 #[test]
 #[ignore = "slow: shrinks a failing chaos run and renders its report in a browser"]
 fn browser_shows_stale_value_of_chaos_tutorial() {

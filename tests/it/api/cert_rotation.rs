@@ -1,4 +1,4 @@
-//! CA rotation on a host that is slow to run blocking work.
+//! Tests CA rotation on a host that is slow to run blocking work.
 
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -40,7 +40,7 @@ async fn slow_host_drops_old_ca_promptly(mut fixture: NodeFixture) {
     until(|| !trusts_old_ca()).await;
 }
 
-/// A host on which blocking work waits a second for a thread.
+/// A runtime that delays all blocking work by a second.
 #[derive(Debug)]
 struct SlowWorkers(Arc<dyn NodeRuntime>);
 

@@ -1,7 +1,7 @@
-//! Nodes in one process, with certificates, addresses and settings that few tests need.
+//! Tests in-process clusters that need unusual certificates, addresses or settings.
 //!
-//! The tests of ports, IPv6 and the resolver run on the real clock, because these belong to the
-//! operating system.
+//! Tests involving ports, IPv6 or the resolver depend on the operating system, so they run in real
+//! time.
 
 use phalanx::{Node, NodeBuilder, NodeStopped, StartError, StopReason};
 use phalanx_gossip::wire::refusal::RefusalCode;
@@ -38,8 +38,8 @@ async fn plaintext_cluster_forms_with_and_without_udp(fixture: NodeFixture) {
     }
 }
 
-/// As with a published Docker port, the node is reachable at the address it advertises, but its
-/// connections come from a different one. Only Linux has more than one loopback address by default.
+/// As with a published Docker port, the node is reachable at its advertised address but dials out
+/// from a different one. Only Linux has multiple loopback addresses by default.
 #[cfg(target_os = "linux")]
 async fn node_joins_when_dialing_from_another_address(fixture: NodeFixture) {
     let published = tokio::net::TcpListener::bind("127.0.0.2:0").await.unwrap();
@@ -64,7 +64,7 @@ async fn node_joins_when_dialing_from_another_address(fixture: NodeFixture) {
     assert_eq!(one.member(two.id()).unwrap().addr(), advertised);
 }
 
-/// With `{memberId}` in a rule, a certificate of the cluster can take only its own id.
+/// With a `{memberId}` rule, even a trusted certificate can only claim its own id.
 async fn identity_rule_binds_certificate_to_member_id(fixture: NodeFixture) {
     let ca = TestCa::new("ours");
     let rules = || TlsPem {
@@ -78,15 +78,14 @@ async fn identity_rule_binds_certificate_to_member_id(fixture: NodeFixture) {
     let first = start(node("1", "node-1")).await;
     let second = start(node("2", "node-2").contact_point(first.addr())).await;
     with_timeout(second.joined()).await.unwrap();
-    // The contact point adds a member only after the joiner is ready.
+    // The contact point only adds the joiner after the joiner has become ready.
     until_live(&first, 2).await;
     let impostor = start(node("3", "node-2").contact_point(first.addr())).await;
     assert_eq!(refusal_code(&impostor).await, RefusalCode::IdentityMismatch);
     assert_eq!(first.members().len(), 2);
 }
 
-/// The contact point is dialed by name, and the certificate of the node that accepts must have that
-/// name.
+/// When a contact point is dialed by name, its certificate must match that name.
 async fn hostname_verification_rejects_name_mismatch(fixture: NodeFixture) {
     let ca = TestCa::new("ours");
     let verifying = || TlsPem {
@@ -126,7 +125,7 @@ async fn hostname_verification_rejects_name_mismatch(fixture: NodeFixture) {
     );
 }
 
-/// Listeners with required, optional and no client authentication form one cluster.
+/// Nodes can form a cluster whether their listeners require, request or skip client authentication.
 async fn nodes_with_different_client_auth_modes_form_cluster(fixture: NodeFixture) {
     let ca = TestCa::new("ours");
     let node = |id: &str, client_auth| {
@@ -176,8 +175,8 @@ async fn stopped_node_releases_its_port() {
     };
     assert_eq!(error.addr, addr);
     node.leave(TIMEOUT).await;
-    // A child process of another test has copies of all sockets until it executes its program.
-    // This wait blocks the runtime, so no task of the node can release the port late.
+    // Another test's child process may hold copies of our sockets between fork and exec. This wait
+    // blocks the runtime, so it can't mask a node task that releases the port late.
     wait_until("the port is free", TIMEOUT, || {
         let bound = tcp::bind_with_udp(addr, &SystemRuntime::default());
         bound.map(drop).map_err(|error| error.to_string())
@@ -198,7 +197,7 @@ async fn nodes_join_by_ipv6_or_hostname() {
     until_live(&four, 2).await;
 }
 
-/// Returns the builder of a node on a free port of loopback.
+/// Returns a builder for a node on a free loopback port.
 fn builder(id: &str) -> NodeBuilder {
     NodeFixture::plaintext().builder(id)
 }
@@ -207,13 +206,13 @@ async fn start(builder: NodeBuilder) -> Node {
     builder.start().await.unwrap()
 }
 
-/// Waits until a node sees this number of members as alive or suspect, itself included.
+/// Waits until `node` sees `count` live members, including itself.
 async fn until_live(node: &Node, count: usize) {
     let live = node.wait_until(|live| live.len() == count);
     with_timeout(live).await.unwrap();
 }
 
-/// Returns the code with which a node was permanently refused.
+/// Waits for `node` to be permanently refused and returns the refusal code.
 async fn refusal_code(node: &Node) -> RefusalCode {
     match with_timeout(node.joined()).await {
         Err(NodeStopped(StopReason::Refused { code, .. })) => code,
@@ -221,7 +220,7 @@ async fn refusal_code(node: &Node) -> RefusalCode {
     }
 }
 
-/// Gives a node this certificate. `more` adds trusted certificates and rules.
+/// Configures a node with `certificate`, plus any trusted certificates and rules in `more`.
 fn with_trust(node: NodeBuilder, certificate: &TestCertificate, more: TlsPem<'_>) -> NodeBuilder {
     let pem = TlsPem {
         certificate_chain: certificate.chain.as_bytes(),
@@ -232,7 +231,7 @@ fn with_trust(node: NodeBuilder, certificate: &TestCertificate, more: TlsPem<'_>
     node.trust(trust)
 }
 
-/// Returns the parameters of a certificate with only this name.
+/// Returns certificate parameters with `name` as the only name.
 fn named(name: &str) -> CertificateParams {
     let mut params = CertificateParams::new(vec![name.to_owned()]).unwrap();
     params.distinguished_name = DistinguishedName::new();

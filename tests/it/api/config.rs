@@ -1,4 +1,5 @@
-//! An embedding application loads the daemon's settings and continues with the builder.
+//! Tests loading the daemon's settings from an embedding application and then adjusting them with
+//! the builder.
 
 use std::fs;
 use std::process::Command;
@@ -43,7 +44,8 @@ fn load_error_is_readable_when_returned_from_main() {
     assert!(error.to_string().contains("ZEEBE_BROKER_CLUSTER_TOKEN"));
 }
 
-/// Setting a variable in this process would affect other tests, so the test reruns itself.
+/// Setting the variable in this process would affect other tests, so the test reruns itself in a
+/// child process.
 #[test]
 fn load_reads_process_environment() {
     const NAME: &str = "ZEEBE_BROKER_CLUSTER_CLUSTERNAME";

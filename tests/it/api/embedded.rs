@@ -1,5 +1,7 @@
-//! Tests of a node within another program, at the end of that program, and beside the program's own
-//! use of TLS. They run on the real clock, because they need processes, signals and threads.
+//! Tests a node embedded in a host application, including how it shuts down with the application
+//! and coexists with its use of TLS.
+//!
+//! These tests need processes, signals and threads, so they run in real time.
 
 use std::path::Path;
 use std::process::Command;
@@ -18,7 +20,7 @@ use tokio::sync::oneshot;
 
 use crate::support::{ChildProcess, NodeFixture, cargo, now};
 
-/// This is longer than any step takes, including the build of an example.
+/// Long enough for any step, including building an example.
 const TIMEOUT: Duration = Duration::from_secs(300);
 
 async fn until_joined(events: &mut EventStream) {
@@ -26,7 +28,7 @@ async fn until_joined(events: &mut EventStream) {
     first(events, joined).await;
 }
 
-/// Waits for the end of a member. Returns true if it has left, and false if it has died.
+/// Waits for a member to go away. Returns `true` if it left and `false` if it died.
 async fn has_left(events: &mut EventStream) -> bool {
     let end = |event| match event {
         Event::MemberLeft(_) => Some(true),
@@ -36,7 +38,7 @@ async fn has_left(events: &mut EventStream) -> bool {
     first(events, end).await
 }
 
-/// Waits for the first event that is `wanted`.
+/// Waits for the first event for which `wanted` returns `Some`.
 async fn first<T>(events: &mut EventStream, wanted: impl Fn(Event) -> Option<T>) -> T {
     let found = async {
         loop {
@@ -81,7 +83,8 @@ async fn follow_example_leaves_on_signal() {
     }
 }
 
-/// A program forgets to leave. It drops its last handle before the runtime, or after it.
+/// The application never calls `leave`, and drops its last handle either before or after the
+/// runtime.
 #[tokio::test(flavor = "multi_thread")]
 async fn node_leaves_when_runtime_shuts_down() {
     let watcher = patient_node("watcher").start().await.unwrap();
@@ -107,7 +110,8 @@ async fn node_leaves_when_runtime_shuts_down() {
     }
 }
 
-/// With the short timeouts of test nodes, a pause of one thread would count as a death.
+/// Returns a builder with long timeouts. With the usual test timeouts, a briefly stalled thread
+/// would be declared dead.
 fn patient_node(id: &str) -> NodeBuilder {
     testing::node(id).membership(SwimConfig {
         failure_timeout: Duration::from_secs(60),
@@ -121,7 +125,7 @@ fn current_thread() -> std::io::Result<Runtime> {
     builder.enable_all().build()
 }
 
-/// The default of a process can be set only once, so each case needs a process of its own.
+/// The default provider can only be set once per process, so each case runs in its own.
 #[test]
 fn node_keeps_default_crypto_provider_unchanged() {
     for host in ["none", "own"] {
@@ -144,7 +148,7 @@ fn node_keeps_default_crypto_provider_unchanged() {
 async fn child_process_keeps_its_default_crypto_provider() {
     let own = std::env::var("PROVIDER").unwrap() == "own";
     if own {
-        // A program does this if its `main` first calls `install_default`.
+        // Mimic an application that calls `install_default` at the top of `main`.
         let mut provider = rustls::crypto::aws_lc_rs::default_provider();
         provider.cipher_suites.truncate(1);
         provider.install_default().unwrap();
@@ -160,7 +164,7 @@ async fn child_process_keeps_its_default_crypto_provider() {
     }
 }
 
-/// Returns the command that runs a program of `examples/` in a directory.
+/// Returns a command that runs the example `name` in `directory`.
 fn example(name: &str, directory: &Path) -> Command {
     let mut cargo = cargo("run");
     cargo.args(["--quiet", "--example", name]);

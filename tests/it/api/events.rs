@@ -1,4 +1,4 @@
-//! Events and log lines about a member that keeps dying and returning.
+//! Tests that rate-limiting the log lines about a flapping member doesn't drop any of its events.
 
 use std::fs;
 use std::time::Duration;

@@ -1,6 +1,6 @@
-//! The live view of a node, and the calls that wait until all members know a change.
+//! Tests the live view, and the calls that wait for a change to reach every member.
 //!
-//! One test runs on the real clock, because it looks for races between threads.
+//! One test looks for races between threads and therefore runs in real time.
 
 use std::time::Duration;
 
@@ -28,7 +28,7 @@ node_tests!(SimulatedOrThreads, [plaintext]:
 );
 node_tests!(Threads, [plaintext]: live_view_never_goes_backwards);
 
-/// This is longer than any test takes.
+/// Longer than any test should take.
 const TEST_TIMEOUT: Duration = Duration::from_secs(30);
 
 fn sees_live(node: &Node, other: &Node) -> bool {
@@ -72,7 +72,8 @@ async fn view_receiver_wakes_on_change_and_stop(fixture: NodeFixture) {
     let mut views = nodes[0].watch();
     views.changed().await.unwrap();
     assert_eq!(views.borrow_and_update().len(), 2);
-    // Member 2 gets a new incarnation with the same metadata.
+    // Changing a member's metadata wakes the receiver, even though the set of members stays the
+    // same.
     nodes[1].set_metadata("role", "api").await.unwrap();
     nodes[0]
         .wait_until(|view| view.with("role", "api").count() == 1)
@@ -127,7 +128,7 @@ async fn member_changes_alternate_between_up_and_down(fixture: NodeFixture) {
     expect(&["down 1", "end", "end"]).await;
 }
 
-/// The second process with the same id is refused.
+/// Starts a second node with an id that's already in use, so that it gets refused.
 async fn join_refusal_reason_reaches_every_waiting_caller(fixture: NodeFixture) {
     let nodes = fixture.cluster(1..=2).await;
     let refused = fixture
@@ -178,7 +179,7 @@ fn texts(error: impl std::error::Error) -> (String, String) {
     (error.to_string(), format!("{error:?}"))
 }
 
-/// A condition may ask the node for more data.
+/// The predicate is allowed to call back into the node.
 async fn view_wait_predicate_can_call_node_without_deadlock(fixture: NodeFixture) {
     let nodes = fixture.cluster(1..=3).await;
     let found = nodes[0].wait_until(|view| {
@@ -214,13 +215,13 @@ async fn draining_member_is_excluded_even_by_concurrent_joiners(fixture: NodeFix
         assert_eq!(drained.unconfirmed, []);
         assert!(drained.acknowledged >= nodes.len());
         assert!(nodes.iter().all(excludes_draining) && excludes_draining(&draining));
-        // Nodes that join later learn that when they join.
+        // Later joiners learn about the drain as they join.
         let joined = joining.await.unwrap();
         for node in &joined {
             node.joined().await.unwrap();
             assert!(excludes_draining(node), "round {round}");
         }
-        // The node still takes part.
+        // The draining node is still a member.
         assert!(
             nodes[0]
                 .members()
@@ -256,7 +257,7 @@ async fn all_members_have_metadata_once_propagation_wait_returns(fixture: NodeFi
     assert_eq!(never.unwrap_err().unconfirmed.len(), 3);
 }
 
-/// The first process had other metadata with the same version.
+/// Each restart publishes different metadata under the same version number.
 async fn restarted_member_never_shows_stale_metadata(fixture: NodeFixture) {
     let nodes = fixture.cluster(1..=2).await;
     let contact = nodes[0].addr();
@@ -297,7 +298,8 @@ async fn restarted_member_never_shows_stale_metadata(fixture: NodeFixture) {
 }
 
 async fn live_view_never_goes_backwards(mut fixture: NodeFixture) {
-    // The test waits for no suspicion to end, so a slow machine must not end one.
+    // This test never waits for a suspicion to expire, so make sure that none does on a slow
+    // machine.
     fixture.membership = SwimConfig {
         failure_timeout: TEST_TIMEOUT,
         probe_interval: Duration::from_millis(300),
@@ -321,7 +323,8 @@ async fn live_view_never_goes_backwards(mut fixture: NodeFixture) {
                 .await
                 .unwrap();
         }
-        // A dropped node leaves, and the reader may still have events to check against the view.
+        // Keep the nodes alive. Dropping them would make them leave while the reader is still
+        // checking events against the view.
         nodes
     });
     let value = |view: &LiveView| -> u64 {
@@ -374,7 +377,7 @@ async fn waiting_for_metadata_propagation_first_awaits_join(fixture: NodeFixture
 }
 
 async fn waiting_for_metadata_propagation_fails_outside_cluster(fixture: NodeFixture) {
-    // This contact point accepts connections, but never answers.
+    // This contact point accepts connections but never answers.
     let silent = fixture
         .runtime("silent")
         .listen(fixture.any_port("silent"))

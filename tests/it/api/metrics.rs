@@ -1,4 +1,4 @@
-//! The registry of a program has the metrics of several nodes, and its own.
+//! Tests that an application's registry can hold metrics from several nodes alongside its own.
 
 use std::time::Duration;
 
@@ -46,7 +46,7 @@ async fn prometheus_registry_collects_several_nodes(fixture: NodeFixture) {
         assert!(text.lines().any(|it| it == line), "no {line} in:\n{text}");
     }
 
-    // The registry does not keep a node running, and reports no node that has stopped.
+    // The registry doesn't keep a node alive, and stops reporting it once it has stopped.
     drop(two);
     let timeout = Duration::from_secs(10);
     let gone = async {

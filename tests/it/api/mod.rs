@@ -1,4 +1,4 @@
-//! Tests of the library's public API, with the nodes in the process of the test.
+//! Tests the library's public API using in-process nodes.
 
 mod cache_example;
 mod cert_rotation;

@@ -1,4 +1,4 @@
-//! A running node withdraws its trust from a member, which must then stay locked out.
+//! Tests that a member stays locked out once a running node stops trusting it.
 
 use std::error::Error;
 use std::fs;
@@ -95,7 +95,7 @@ fn assert_expired_member_is_expelled(own_lifetime: Duration, distrust: fn(&TwoCa
     });
 }
 
-/// Members 1 and 2, each with its own CA and trusting the other's.
+/// Members 1 and 2, which have separate CAs but trust each other's.
 struct TwoCaPair {
     /// Member 1, which withdraws its trust.
     node: Node,
@@ -107,7 +107,7 @@ struct TwoCaPair {
 }
 
 impl TwoCaPair {
-    /// Starts both members, with certificates that expire after these lifetimes.
+    /// Starts both members with the given certificate lifetimes.
     async fn start(network: &Testbed, lifetimes: [Duration; 2]) -> TestResult<Self> {
         let directory = TempDir::new()?;
         let path = |name: &str| directory.path().join(name);
@@ -175,9 +175,9 @@ impl TwoCaPair {
             .received
     }
 
-    /// Asserts that the member leaves the node's view and that its datagrams are dropped.
+    /// Asserts that the member is removed from the node's view and that its datagrams are dropped.
     async fn assert_locked_out(&self) {
-        // A reload verifies members in the background.
+        // After a reload, members are re-verified in the background.
         sleep(Duration::from_secs(1)).await;
         assert_eq!(self.node.live().len(), 1);
         let sent = || {
@@ -195,7 +195,7 @@ impl TwoCaPair {
     }
 }
 
-/// Returns the line that revokes a certificate.
+/// Returns the revocation file entry for a certificate.
 fn key_hash(pem: &str) -> String {
     let certificates = certificates_from_pem(pem.as_bytes()).unwrap();
     let info = CertificateInfo::of(&certificates[0]).unwrap();

@@ -1,4 +1,5 @@
-//! Five members serve requests, broadcast and change their metadata, while each restarts in turn.
+//! Tests that a rolling restart loses nothing while five members are serving requests, broadcasting
+//! and changing their metadata.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -23,7 +24,8 @@ const LONG: Duration = Duration::from_secs(120);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn rolling_restart_under_load_loses_nothing() {
-    // A member keeps its key, because another one would have to wait for the id.
+    // Members keep their keys across restarts, since a new key would have to wait for the id to be
+    // released.
     let certificates = DevCertificates::new(wall_clock()).unwrap();
     let issue = |number: usize| certificates.tls_config(&number.to_string()).unwrap();
     let tls: Vec<_> = (1..=MEMBERS).map(issue).collect();
@@ -35,7 +37,8 @@ async fn rolling_restart_under_load_loses_nothing() {
     }
 }
 
-/// The frozen member stays in the views, and gets broadcasts, so a leave needs its whole timeout.
+/// The frozen member stays in every view and keeps being sent broadcasts, so each leave runs until
+/// its timeout.
 #[test]
 #[ignore = "slow: simulates a rolling restart under load over both transports"]
 fn rolling_restart_beside_frozen_member_loses_nothing() {
@@ -58,7 +61,7 @@ fn rolling_restart_beside_frozen_member_loses_nothing() {
     }
 }
 
-/// Returns a builder of a node that declares no slow member dead, and lets no request time out.
+/// Raises the timeouts so that slow members aren't declared dead and requests don't time out.
 fn patient(builder: NodeBuilder) -> NodeBuilder {
     let membership = SwimConfig {
         failure_timeout: LONG,
@@ -76,16 +79,16 @@ fn stores(live: &LiveView) -> LiveView {
     live.filter(|member| member.get("role") == Some("store"))
 }
 
-/// The load, and the record of its messages. Each is a receiver and a unique payload.
+/// Generates the load and tracks each message by its recipient and unique payload.
 struct Cluster {
-    /// The time between two operations of one kind on one member, and the duration of a handler.
+    /// How often a member repeats each kind of operation, and how long each handler takes.
     interval: Duration,
     next_number: AtomicU64,
     accepted: Mutex<BTreeSet<(MemberId, Vec<u8>)>>,
     handled: Mutex<BTreeSet<(MemberId, Vec<u8>)>>,
 }
 
-/// A node, and the task that runs its load until it leaves.
+/// A node and the task that generates its load until it leaves.
 struct Program {
     node: Node,
     load: JoinHandle<()>,
@@ -101,7 +104,8 @@ impl Cluster {
         })
     }
 
-    /// Starts the members, awaits `fault`, and restarts each of them. Returns how they have left.
+    /// Starts the members, awaits `fault` and restarts each member in turn. Returns the result of
+    /// each leave.
     async fn restart_all(
         self: &Arc<Self>,
         builder: impl Fn(usize) -> NodeBuilder,
@@ -124,7 +128,7 @@ impl Cluster {
             reasons.push(self.leave(leaving, &programs, leave_timeout).await);
             programs.push(self.start(builder(number), &programs).await);
         }
-        // The remaining members leave together, which also ends their handlers.
+        // The remaining members leave together, which also stops their handlers.
         let mut leaves = JoinSet::new();
         for Program { node, load } in programs {
             leaves.spawn(async move {
@@ -165,7 +169,8 @@ impl Cluster {
         Program { node, load }
     }
 
-    /// Leaves right after a broadcast, and checks that it and the last metadata reach the others.
+    /// Leaves right after a broadcast, and checks that the other members receive both it and the
+    /// final metadata.
     async fn leave(&self, program: Program, others: &[Program], timeout: Duration) -> StopReason {
         let Program { node, load } = program;
         let (live, payload) = (stores(&node.live()), self.payload());
@@ -185,7 +190,7 @@ impl Cluster {
         reason
     }
 
-    /// Sends requests to the owners of keys, and retries those that no handler has seen.
+    /// Sends requests to key owners, retrying any that never reached a handler.
     async fn request(&self, node: &Node) {
         let mut payload = self.payload();
         loop {
@@ -248,7 +253,8 @@ impl Cluster {
     }
 }
 
-/// Checks that no handler has seen a failed message, and that its receiver had one.
+/// Asserts that a failed message never reached a handler, and that the cause wasn't a missing
+/// handler.
 fn assert_retriable(error: &MessageError) {
     assert_eq!(error.delivery(), DeliveryStatus::NotSent, "{error}");
     assert_ne!(*error, MessageError::NoHandler);

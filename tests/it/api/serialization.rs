@@ -1,4 +1,4 @@
-//! Members and events can be serialized, for example for a status page.
+//! Tests that members and events can be serialized, for example for a status page.
 
 use phalanx::{Event, Node, StreamItem};
 use serde_json::{Value, json, to_value};

@@ -1,8 +1,8 @@
-//! Compiles the examples of the API documentation against the package `phalanx`.
+//! Compiles the examples in the API docs against the `phalanx` package.
 //!
-//! Most items are defined in packages that `phalanx` depends on, so their doctests cannot import
-//! it. A hidden first line gives that name to their own package instead. This test removes that
-//! line, along with the hidden call that runs the example.
+//! Most items are defined in packages that `phalanx` depends on, so their doctests can't import it
+//! and instead alias their own package with a hidden first line. This test strips that line, along
+//! with the hidden call that runs the example.
 
 use std::fs;
 use std::path::Path;
@@ -45,7 +45,7 @@ fn api_examples_compile_against_phalanx() {
     );
 }
 
-/// Adds the examples below `directory` that have the hidden line, without that line.
+/// Collects the examples under `directory` that start with the hidden line, and strips it.
 fn collect(directory: &Path, examples: &mut Vec<String>) {
     let example = r"/// # (?:use .* as phalanx;|mod phalanx .*)\n((?s:.*?)) */// ```";
     let example = Regex::new(example).unwrap();
@@ -71,7 +71,8 @@ fn collect(directory: &Path, examples: &mut Vec<String>) {
     }
 }
 
-/// Returns the files of these libraries. `cargo test` has already built them for the examples.
+/// Returns the rlib paths for the named libraries, which `cargo test` has already built for the
+/// examples.
 fn libraries(names: &[&str]) -> Vec<(String, String)> {
     let mut build = cargo("build");
     build.args(["--example", "embed", "--message-format=json"]);

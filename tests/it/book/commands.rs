@@ -1,24 +1,25 @@
-//! The commands of a page, their expected output, and the commands that cannot run here.
+//! Runs the commands on each page of the book and compares their output with what the page shows.
 //!
-//! * An `sh` block is pasted into a shell as written. All of its commands must succeed, except one
-//!   before each `echo $?`.
-//! * A `console` block is the whole output of the commands above it. `…` stands for varying text,
-//!   and, on a line of its own, for any number of lines. Several spaces count as one. Without such
-//!   a block, commands may print anything.
-//! * The commands of a page run in order, in one shell and in their own directory. They run once in
-//!   each of [`SHELLS`].
-//! * A block marked `sh,REASON` does not run. [`SKIP_REASONS`] has the possible reasons.
-//! * A block marked `file=NAME` is first written to that file.
+//! * An `sh` block is pasted into a shell exactly as written. Every command must succeed, except
+//!   for one failure before each `echo $?`.
+//! * A `console` block gives the complete output of the commands above it. `…` matches any text, or
+//!   any number of lines when it's on a line by itself, and repeated spaces count as one. Without a
+//!   `console` block, the output isn't checked.
+//! * A page's commands run in order, in a single shell with its own directory, once for each of
+//!   [`SHELLS`].
+//! * A block marked `sh,REASON` is skipped. See [`SKIP_REASONS`] for the valid reasons.
+//! * A block marked `file=NAME` is written to that file first.
 
 use regex::Regex;
 
 use super::page::{CodeBlock, MarkdownPage, pages};
 use super::shell::{PortMapping, SHELLS, ShellSession};
 
-/// The reasons why a block is not run. `.ci/run` has those with `cargo`, and
-/// `tests/scripts/deployment.sh` has those with `docker`. An `endless` one goes on until it is
-/// interrupted, a `long` one takes minutes, and one with `yours` has hosts, files or names of the
-/// reader.
+/// The valid reasons for skipping a block.
+///
+/// `cargo` blocks are covered by `.ci/run`, and `docker` blocks by `tests/scripts/deployment.sh`.
+/// `endless` commands run until interrupted, `long` ones take minutes, and `yours` marks those that
+/// use the reader's own hosts, files or names.
 const SKIP_REASONS: &[&str] = &[
     "cargo",
     "docker",
@@ -30,35 +31,34 @@ const SKIP_REASONS: &[&str] = &[
     "yours",
 ];
 
-/// The languages of blocks. Commands always have the language `sh`, so that they are run.
+/// The allowed code block languages. Commands must be tagged `sh` to ensure that they get run.
 const LANGUAGES: &[&str] = &[
     "console", "json", "promql", "rust", "sh", "text", "toml", "yaml",
 ];
 
-/// One step of a page.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum BookPageStep {
     Write { file: String, content: String },
     Run(CommandBlock),
 }
 
-/// A block of commands, and the output that the page shows.
+/// A block of commands and their expected output.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct CommandBlock {
-    /// The number of its first line on the page.
+    /// The line number where the block starts.
     pub(super) line: usize,
     pub(super) text: String,
-    /// The lines that the page shows, or `None` if it shows no output.
+    /// The output shown on the page, if any.
     expected_output: Option<Vec<String>>,
 }
 
 impl CommandBlock {
-    /// Returns how many of them must fail. `echo $?` shows the exit code of the command before it.
+    /// Returns how many commands are expected to fail, which is one for each `echo $?`.
     pub(super) fn failures(&self) -> usize {
         self.text.lines().filter(|line| *line == "echo $?").count()
     }
 
-    /// Returns the difference between the output and the page, if there is one.
+    /// Describes how `output` differs from the page, or returns `None` if it matches.
     pub(super) fn mismatch(&self, output: &str) -> Option<String> {
         let expected = self.expected_output.as_ref()?;
         if pattern(expected).is_match(&normalize_whitespace(output)) {
@@ -71,7 +71,7 @@ impl CommandBlock {
 
 macro_rules! run_pages {
     ($( $name:ident: $file:literal, )+) => {
-        /// The pages whose commands are run. Each has its own test.
+        /// The pages whose commands are run, each in its own test.
         const RUN: &[&str] = &[$( $file, )+];
 
         $(
@@ -138,7 +138,7 @@ fn every_page_with_commands_has_test() {
     assert_eq!(wanted, run);
 }
 
-/// Returns the steps of a page, in order.
+/// Parses a page into its steps.
 fn steps(page: &MarkdownPage) -> Result<Vec<BookPageStep>, String> {
     let mut steps = Vec::new();
     let mut previous_info = "";
@@ -192,9 +192,10 @@ fn owned(block: &CodeBlock<'_>) -> Vec<String> {
     block.lines.iter().map(|line| (*line).to_owned()).collect()
 }
 
-/// Returns whether both shells understand a line as intended when a reader pastes it. They take a
-/// prompt for a command, and replace `!WORD` by an earlier command. zsh has no comments at its
-/// prompt.
+/// Returns `true` if a line works as intended when pasted into either shell.
+///
+/// Both shells would treat a prompt as a command and expand `!WORD` from their history, and
+/// interactive zsh doesn't support comments.
 fn can_be_pasted(line: &str) -> bool {
     let has_prompt = line.starts_with("$ ") || line.starts_with("> ");
     let has_comment = line.starts_with('#') || line.contains(" #");
@@ -205,7 +206,7 @@ fn can_be_pasted(line: &str) -> bool {
     !(has_prompt || has_comment || has_history || line.contains('…'))
 }
 
-/// Returns a pattern for the whole output, with single spaces.
+/// Builds a regex that matches the entire output once its whitespace is normalized.
 fn pattern(expected: &[String]) -> Regex {
     let mut pattern = String::from(r"\A");
     for line in expected {
@@ -220,7 +221,7 @@ fn pattern(expected: &[String]) -> Regex {
     Regex::new(&(pattern + r"\z")).unwrap()
 }
 
-/// Returns the lines with single spaces and a line break each. Empty lines are left out.
+/// Collapses repeated spaces, drops empty lines and terminates every line with a newline.
 fn normalize_whitespace(text: &str) -> String {
     let words = |line: &str| line.split_whitespace().collect::<Vec<_>>().join(" ");
     text.lines()

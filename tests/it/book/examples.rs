@@ -1,6 +1,8 @@
-//! Tests that the programs in the book are parts of those in `examples/`, which are built and run.
+//! Tests that the book's Rust snippets are excerpts from the programs in `examples/`, and that
+//! those programs work.
 //!
-//! Programs that open loopback sockets or measure time run unchanged, and so on the real clock.
+//! Programs that open loopback sockets or measure time are run unmodified, and therefore in real
+//! time.
 
 use std::fs;
 use std::time::Duration;
@@ -22,7 +24,7 @@ mod grpc;
 #[expect(dead_code, reason = "the test calls `run`")]
 mod http;
 
-/// The page about the library shows parts of this program. The test runs the whole program.
+/// The book only shows excerpts from this program, but the test runs all of it.
 #[path = "../../../examples/messages.rs"]
 mod messages;
 #[path = "../../../examples/shards.rs"]
@@ -84,7 +86,7 @@ fn http_and_grpc_work_on_simulated_network() {
     });
 }
 
-/// `.ci/run extended` tries 200 seeds, and checks that the same test finds a known bug.
+/// `.ci/run extended` runs this with 200 seeds, and also checks that it catches a known bug.
 #[test]
 fn shard_never_has_two_owners() {
     simulation::for_each_seed(seeds(1..=3), async |network| {
@@ -108,7 +110,7 @@ fn book_snippets_match_example_sources() {
         .map(|path| without_whitespace(&fs::read_to_string(path).unwrap()))
         .collect();
     let mut count = 0;
-    // The README shortens its program, so it has a test of its own.
+    // The README abridges its program, so it's tested separately.
     for page in pages().into_iter().filter(|page| page.file != "README.md") {
         let blocks = page.blocks();
         for block in blocks.iter().filter(|block| block.info == "rust") {
@@ -121,7 +123,6 @@ fn book_snippets_match_example_sources() {
     assert!(count > 5, "{count} programs");
 }
 
-/// Returns the text without spaces and line breaks.
 fn without_whitespace(text: &str) -> String {
     text.split_whitespace().collect()
 }

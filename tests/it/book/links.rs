@@ -1,5 +1,5 @@
-//! Tests that the contents list every page, and that every link leads to an existing page and
-//! heading.
+//! Tests that the table of contents lists every page, and that every link points to an existing
+//! page and heading.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -47,7 +47,7 @@ fn book_links_resolve_to_pages_and_headings() {
     assert!(count > 100, "{count} links");
 }
 
-/// Returns the error in a link on the page `from`, if there is one.
+/// Describes what's wrong with a link on the page `from`, or returns `None` if it's valid.
 fn link_error(from: &str, link: &str, headings: &BTreeMap<&str, Vec<String>>) -> Option<String> {
     let (path, anchor) = link.split_once('#').map_or((link, None), |(path, anchor)| {
         (path, Some(anchor.to_owned()))
@@ -63,7 +63,7 @@ fn link_error(from: &str, link: &str, headings: &BTreeMap<&str, Vec<String>>) ->
     if !repository().join(target).exists() {
         return Some(format!("there is no {target}"));
     }
-    // The book may link only to pages of the book.
+    // Pages in the book may only link within the book.
     if from.starts_with("docs/") && !target.starts_with("docs/") {
         return Some("out of the book".to_owned());
     }
@@ -74,7 +74,7 @@ fn link_error(from: &str, link: &str, headings: &BTreeMap<&str, Vec<String>>) ->
     }
 }
 
-/// Returns the path without `.` and `..`, or `None` if it leaves the repository.
+/// Resolves `.` and `..`, returning `None` if the path escapes the repository.
 fn resolved(path: &Path) -> Option<PathBuf> {
     let mut resolved = PathBuf::new();
     for component in path.components() {
@@ -87,7 +87,7 @@ fn resolved(path: &Path) -> Option<PathBuf> {
     Some(resolved)
 }
 
-/// Returns the links within the repository, with their lines.
+/// Returns a page's relative links and their line numbers.
 fn links(page: &MarkdownPage) -> Vec<(usize, String)> {
     let link = Regex::new(r#"\]\(([^)\s]+)\)|(?:src|href)="([^"]+)""#).unwrap();
     let mut links = Vec::new();
@@ -102,7 +102,7 @@ fn links(page: &MarkdownPage) -> Vec<(usize, String)> {
     links
 }
 
-/// Returns the anchors of a page's headings, as mdBook and GitHub make them.
+/// Returns the anchors that mdBook and GitHub generate for a page's headings.
 fn headings(page: &MarkdownPage) -> Vec<String> {
     let mut seen: BTreeMap<String, usize> = BTreeMap::new();
     let mut is_code = false;
@@ -142,7 +142,7 @@ fn tests_named_in_book_exist() {
     }
 }
 
-/// Returns the text of all programs below a directory.
+/// Concatenates all Rust source files under `directory`.
 fn sources(directory: &Path) -> String {
     let paths = fs::read_dir(directory).unwrap();
     paths

@@ -1,5 +1,5 @@
-//! Tests of the book in `docs/`. They run its commands as written, follow its links, and check that
-//! its contents list every page.
+//! Tests the book in `docs/` by running its commands as written, following its links and checking
+//! its table of contents.
 
 mod api_examples;
 mod commands;

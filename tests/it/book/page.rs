@@ -1,28 +1,28 @@
-//! [`MarkdownPage`]: one file of Markdown, and the fenced blocks in it.
+//! Reads Markdown pages and extracts their fenced code blocks.
 
 use std::fs;
 use std::path::PathBuf;
 
 use phalanx_test_support::repository;
 
-/// One page of the book, or the README.
+/// A page of the book, or the README.
 pub(super) struct MarkdownPage {
-    /// The path from the top of the repository.
+    /// The path relative to the repository root.
     pub(super) file: String,
     pub(super) text: String,
 }
 
-/// A fenced block.
+/// A fenced code block.
 #[derive(Debug)]
 pub(super) struct CodeBlock<'a> {
-    /// The number of the first line, from 1, for messages.
+    /// The 1-based number of its first line, for error messages.
     pub(super) line: usize,
     /// The text after the opening fence.
     pub(super) info: &'a str,
     pub(super) lines: Vec<&'a str>,
 }
 
-/// Returns the README and every page below `docs/`.
+/// Returns the README and every page under `docs/`.
 pub(super) fn pages() -> Vec<MarkdownPage> {
     let mut files = vec![repository().join("README.md")];
     let mut directories = vec![repository().join("docs")];
@@ -41,7 +41,7 @@ pub(super) fn pages() -> Vec<MarkdownPage> {
 }
 
 impl MarkdownPage {
-    /// Reads the page `file`. The path begins at the top of the repository.
+    /// Reads `file`, which is relative to the repository root.
     pub(super) fn open(file: &str) -> Self {
         Self::read(repository().join(file))
     }
@@ -55,7 +55,7 @@ impl MarkdownPage {
         }
     }
 
-    /// Returns the fenced blocks, without the indentation of a list around them.
+    /// Returns the fenced code blocks, removing the indentation from any enclosing list.
     pub(super) fn blocks(&self) -> Vec<CodeBlock<'_>> {
         let mut blocks = Vec::new();
         let mut lines = self.text.lines().enumerate();
@@ -77,7 +77,7 @@ impl MarkdownPage {
         blocks
     }
 
-    /// Returns the lines outside fenced blocks, with their numbers. Code within a line is removed.
+    /// Returns the numbered lines outside code blocks, with inline code removed.
     pub(super) fn prose(&self) -> Vec<(usize, String)> {
         let mut is_code = false;
         let mut prose = Vec::new();

@@ -1,5 +1,7 @@
-//! Programs that embed a node. They must build as their pages say, the first one must print the
-//! output on its page, and the page must have the cost of each feature.
+//! Tests the book's programs that embed a node.
+//!
+//! Each must build with the dependencies listed on its page, and the first must print the output
+//! shown. These tests also keep the table of feature costs up to date.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -13,7 +15,7 @@ use phalanx_test_support::{assert_doc_table, repository};
 
 const PAGE: &str = "docs/howto/embed.md";
 
-/// The purpose of each feature of the package.
+/// Each Cargo feature and what it adds.
 const FEATURES: &[(&str, &str)] = &[
     (
         "admin",
@@ -46,7 +48,7 @@ const FEATURES: &[(&str, &str)] = &[
     ("testing", "[clusters for your tests](#tests)"),
 ];
 
-/// The text of the first block of a language.
+/// Returns the contents of the first code block in `language`.
 fn block<'a>(page: &'a str, language: &str) -> &'a str {
     let (_, rest) = page.split_once(&format!("```{language}\n")).unwrap();
     rest.split_once("```").unwrap().0
@@ -58,7 +60,7 @@ fn cargo() -> Command {
     cargo
 }
 
-/// The repository has the program as an example, so it need not be built twice.
+/// Runs the identical program in `examples/` to avoid building it twice.
 #[test]
 fn embed_example_prints_documented_output() {
     let mut run = crate::support::cargo("run");
@@ -72,7 +74,7 @@ fn embed_example_prints_documented_output() {
     assert_eq!(String::from_utf8_lossy(&output.stdout), shown, "{output:?}");
 }
 
-/// Each list of dependencies on a page must suffice for the programs that the page names below it.
+/// Each dependency list in the book must be enough to build the programs that follow it.
 #[ignore = "it builds most of the product again"]
 #[test]
 fn examples_build_with_documented_dependencies() {
@@ -80,8 +82,7 @@ fn examples_build_with_documented_dependencies() {
     let manifest = fs::read_to_string(repository().join("Cargo.toml")).unwrap();
     let (_, profile) = manifest.split_once("[profile.dev]").unwrap();
     let (profile, _) = profile.split_once("[profile.test.package]").unwrap();
-    // With the profile of the repository, much of the output of `cargo test` can be used here as
-    // well.
+    // Use the repository's profile so that most artifacts from `cargo test` can be reused.
     let manifest =
         format!("[workspace]\nresolver = \"3\"\nmembers = [\"package*\"]\n[profile.dev]{profile}");
     fs::write(workspace.path().join("Cargo.toml"), manifest).unwrap();
@@ -92,14 +93,14 @@ fn examples_build_with_documented_dependencies() {
     .unwrap();
 
     let mut count = 0;
-    // Packages with the same features of Phalanx are built together. Other packages would get
-    // features that they do not ask for.
+    // Only build packages together if they enable the same Phalanx features. Otherwise Cargo would
+    // give them features that they didn't ask for.
     let mut builds: BTreeMap<String, Vec<String>> = BTreeMap::new();
     for page in pages() {
         for part in page.text.split("```toml\n[dependencies]\n").skip(1) {
             let (dependencies, text) = part.split_once("```").unwrap();
             if dependencies.contains("[dev-dependencies]") {
-                // The page is about tests.
+                // Skip dependency lists that are meant for tests.
                 continue;
             }
             let name = format!("package{}", builds.values().flatten().count());
@@ -140,7 +141,7 @@ fn examples_build_with_documented_dependencies() {
     }
 }
 
-/// `UPDATE_DOCS=1 cargo test docs` updates the table.
+/// Run `UPDATE_DOCS=1 cargo test docs` to update the table.
 #[test]
 fn docs_list_crate_count_per_feature() {
     let manifest = fs::read_to_string(repository().join("Cargo.toml")).unwrap();
@@ -167,7 +168,7 @@ fn docs_list_crate_count_per_feature() {
     assert_doc_table(PAGE, "features", &(table + "\n"));
 }
 
-/// Returns the number of foreign crates that a program builds with this feature.
+/// Counts the third-party crates that an application builds with `feature` enabled.
 fn crates(feature: &str) -> usize {
     let tree = cargo()
         .args([

@@ -1,4 +1,5 @@
-//! Tests that the README's pictures and results are true. [`super`] runs its commands.
+//! Tests that the README's output and screenshots match the real thing. Its commands are run by
+//! [`super`].
 
 use std::fs;
 use std::path::Path;
@@ -14,14 +15,14 @@ fn readme() -> String {
     fs::read_to_string(repository().join("README.md")).unwrap()
 }
 
-/// Returns the text between two others. The first one must exist.
+/// Returns the text between `before` and `after`, panicking if either is missing.
 fn between<'a>(text: &'a str, before: &str, after: &str) -> &'a str {
     let (_, rest) = text.split_once(before).unwrap();
     rest.split_once(after).unwrap().0
 }
 
-/// Starts a broker with the README's variables, but on a free port. Broker 0 has the port
-/// `contact`.
+/// Starts a broker with the README's environment variables but a free port. `contact` is broker 0's
+/// port.
 fn start_broker(id: u16, contact: u16, dir: &Path) -> ChildProcess {
     let readme = readme();
     let exports = readme.lines().filter_map(|it| it.strip_prefix("export "));
@@ -45,7 +46,8 @@ fn readme_program_follows_the_brokers() {
     let code = code.replace("    leave_on_signal(node.clone())?;\n", "");
     assert_eq!(between(&readme, "```rust\n", "```"), code);
 
-    // Cargo may have to wait for another build, which must not count towards a timeout.
+    // Build first, since Cargo may have to wait for another build and that shouldn't count towards
+    // a timeout.
     let built = cargo("build").args(["--example", "follow"]).output();
     assert!(built.as_ref().unwrap().status.success(), "{built:?}");
     let binary = Path::new(env!("CARGO_BIN_EXE_phalanx"));
@@ -115,6 +117,6 @@ fn browser_renders_readme_simulation_report() {
     assert!(readme.contains(&printed), "{printed}");
     let listed = format!(r#"<span class="effect">{effect}</span>"#);
     assert!(drawn.contains(&listed), "{listed} is missing");
-    // The screenshot ends below the lane of the last node.
+    // Crop the screenshot just below the last node's lane.
     save_screenshot("simulation", &browser.screenshot(&page, 905));
 }

@@ -1,4 +1,4 @@
-//! [`ShellSession`]: the shell that runs the commands of one page.
+//! Runs a page's commands in a real shell.
 
 use std::io::Write;
 use std::os::unix::fs::symlink;
@@ -14,21 +14,22 @@ use tempfile::TempDir;
 use super::commands::BookPageStep;
 use crate::support::{free_ports, send_signal, wait_until};
 
-/// The shells in which a page's commands must work.
+/// The shells that every page's commands must work in.
 pub(super) const SHELLS: [&str; 2] = ["bash", "zsh"];
-/// A replacement for `cargo`. With it, `cargo run -- ARGUMENTS` runs the program that the tests
-/// were built with. It is a function, because a new script cannot be executed while a process that
-/// another test has just forked still has it open for writing.
+/// A stand-in for `cargo` that makes `cargo run -- ARGUMENTS` run the binary under test.
+///
+/// It's a shell function rather than a script because a newly written script can't be executed
+/// while a process forked by another test still has it open for writing.
 const CARGO: &str = "cargo() { [ \"$1 $2\" = 'run --' ] && shift 2 && phalanx \"$@\"; }\n";
-/// This is longer than any page takes, so only a test that fails reaches it.
+/// Longer than any page takes, so only a failing test will hit it.
 const PAGE_TIMEOUT: Duration = Duration::from_secs(300);
-/// The files and directories of the repository that a page may use, with paths from its top.
+/// The files and directories that pages may use, relative to the repository root.
 const SOURCES: [&str; 2] = ["config.example.yaml", "simulations"];
-/// If a page needs one of these programs and it is not installed, the page is not run.
+/// A page is skipped if it needs one of these programs and it isn't installed.
 const OPTIONAL: [&str; 3] = ["awk", "curl", "openssl"];
 
-/// The ports of one page, which replace the ports in its text. Pages run at the same time, and
-/// other programs may use the default ports.
+/// Maps the ports in a page's text to free ones, since pages run concurrently and other programs
+/// may be using the defaults.
 pub(super) struct PortMapping {
     first: u16,
 }
@@ -40,8 +41,7 @@ impl PortMapping {
         }
     }
 
-    /// Replaces the ports in a text. These are 26502 and the next 39, and 9600, 9610, 9620 and
-    /// 9630.
+    /// Replaces every occurrence of ports 26502 to 26541, 9600, 9610, 9620 and 9630.
     pub(super) fn apply(&self, text: &str) -> String {
         let mut changed = String::new();
         let mut rest = text;
@@ -68,13 +68,13 @@ impl PortMapping {
     }
 }
 
-/// A shell that has run the commands of a page, or those up to the first error.
+/// The results of running a page's commands, up to the first unexpected outcome.
 pub(super) struct ShellSession {
     directory: TempDir,
 }
 
 impl ShellSession {
-    /// Runs all commands. Returns `None` if the shell or a program that the page needs is missing.
+    /// Runs all the steps. Returns `None` if the shell or a required program isn't installed.
     pub(super) fn start(shell: &'static str, steps: &[BookPageStep]) -> Option<Self> {
         let script = script(steps);
         let words = || script.split(|c: char| c.is_whitespace() || c == '(');
@@ -99,7 +99,7 @@ impl ShellSession {
         Some(Self { directory })
     }
 
-    /// Returns the differences between the results and the page.
+    /// Describes each result that differs from what the page shows.
     pub(super) fn mismatches(&self, steps: &[BookPageStep], file: &str) -> Vec<String> {
         let all_statuses = statuses(self.directory.path());
         let mut statuses = all_statuses.lines();
@@ -128,12 +128,12 @@ impl ShellSession {
     }
 }
 
-/// Returns a line for each block that has ended, with the number of its commands that failed.
+/// Returns one line per finished block, giving the number of commands that failed in it.
 fn statuses(directory: &Path) -> String {
     fs::read_to_string(directory.join("statuses")).unwrap_or_default()
 }
 
-/// A shell. When this is dropped, the shell and all processes that it has started end.
+/// A shell that is killed on drop, along with every process it has started.
 struct ShellProcess(Child);
 
 impl ShellProcess {
@@ -158,25 +158,25 @@ impl ShellProcess {
         Self(shell.unwrap())
     }
 
-    /// Pastes a text as a terminal does. If a command asks a question, it takes the next lines for
-    /// the answer.
+    /// Pastes text the way a terminal would, so a command that prompts for input will consume the
+    /// following lines.
     fn paste(&mut self, text: String) {
         let mut input = self.0.stdin.take().expect("it is piped");
-        // The shell reads while the commands run, and stops at the first error.
+        // Write from another thread, since the shell reads as it goes and stops at the first error.
         thread::spawn(move || input.write_all(text.as_bytes()));
     }
 }
 
 impl Drop for ShellProcess {
     fn drop(&mut self) {
-        // All processes that it has started are in its group.
+        // Kill the whole process group to catch everything the shell has started.
         send_signal("KILL", -i64::from(self.0.id()));
         let _ = self.0.wait();
     }
 }
 
-/// Returns a script with the blocks as written. After each block, the shell records how many
-/// commands have failed. It ends if this number differs from the page.
+/// Builds a script from the unmodified blocks. After each one, the shell records how many commands
+/// failed and exits if that doesn't match the page.
 fn script(steps: &[BookPageStep]) -> String {
     let mut script = format!("{CARGO}trap 'failures=$((failures + 1))' ERR\n");
     for (number, step) in steps.iter().enumerate() {

@@ -1,5 +1,7 @@
-//! [`BrokerFixture`]: the brokers of one test, with their ports and certificates.
-//! [`BrokerProcess`]: a running broker.
+//! Helpers for running brokers as child processes.
+//!
+//! A [`BrokerFixture`] allocates the ports and certificates for one test, and starts each
+//! [`BrokerProcess`].
 
 use std::collections::BTreeMap;
 use std::io::{Read, Write};
@@ -16,17 +18,18 @@ use tempfile::TempDir;
 use crate::support::{ChildProcess, free_ports, now, wait_until};
 use crate::tls::openssl_recipes::NodeCertFiles;
 
-/// This is longer than any wait takes, so only a test that fails reaches it.
+/// Longer than any wait should take, so only a failing test will hit it.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The brokers of one test, numbered from 0. Each has all others as contact points.
+/// The brokers for one test, numbered from 0. By default, they all list each other as contact
+/// points.
 pub(crate) struct BrokerFixture {
     directory: TempDir,
     ports: Vec<u16>,
     size: usize,
 }
 
-/// Plaintext, or TLS with these files. Their paths may be relative to the fixture's directory.
+/// Whether a broker uses plaintext or TLS. File paths may be relative to the fixture's directory.
 #[derive(Clone, Debug)]
 pub(crate) enum BrokerSecurity {
     Plain,
@@ -47,12 +50,12 @@ impl BrokerFixture {
         self.directory.path()
     }
 
-    /// Returns certificates of one CA for all brokers.
+    /// Issues a certificate for every broker from a single new CA.
     pub(crate) fn certificates(&self) -> Vec<BrokerSecurity> {
         self.certificates_for(self.size)
     }
 
-    /// Returns this number of certificates of one CA.
+    /// Issues `count` certificates from a single new CA.
     pub(crate) fn certificates_for(&self, count: usize) -> Vec<BrokerSecurity> {
         let ca = DevCertificates::new(now()).unwrap();
         let node = |id| {
@@ -79,12 +82,13 @@ impl BrokerFixture {
         self.ports[self.size + id]
     }
 
-    /// Returns the TCP and gossip ports of all brokers, and one more port that no program uses.
+    /// Returns the range covering every broker's TCP and gossip ports, plus one unused port.
     pub(crate) fn cluster_ports(&self) -> RangeInclusive<u16> {
         self.ports[0]..=self.ports[0] + 2 * u16::try_from(self.size).expect("few brokers")
     }
 
-    /// Returns the environment variables of broker `id`. `contacts` are its contact points.
+    /// Returns the environment for broker `id`, with the brokers in `contacts` as its contact
+    /// points.
     pub(crate) fn variables(
         &self,
         id: usize,
@@ -131,13 +135,13 @@ impl BrokerFixture {
         variables
     }
 
-    /// Starts broker `id` with all brokers as contact points, including itself.
+    /// Starts broker `id` with all brokers, including itself, as contact points.
     pub(crate) fn start(&self, id: usize, security: &BrokerSecurity) -> BrokerProcess {
         let all: Vec<usize> = (0..self.size).collect();
         self.start_with(id, security, &all)
     }
 
-    /// Starts broker `id` with these contact points.
+    /// Starts broker `id` with the given contact points.
     pub(crate) fn start_with(
         &self,
         id: usize,
@@ -147,12 +151,12 @@ impl BrokerFixture {
         self.start_with_env(id, &self.variables(id, security, contacts))
     }
 
-    /// Starts broker `id` with exactly these variables.
+    /// Starts broker `id` with only the given environment variables.
     pub(crate) fn start_with_env(&self, id: usize, variables: &[(&str, String)]) -> BrokerProcess {
         self.start_with_args(id, variables, &[])
     }
 
-    /// Starts broker `id` with exactly these variables and arguments.
+    /// Like `start_with_env`, but also passes command-line arguments.
     pub(crate) fn start_with_args(
         &self,
         id: usize,
@@ -171,7 +175,7 @@ impl BrokerFixture {
         }
     }
 
-    /// Starts all brokers, and waits until each sees all others as alive.
+    /// Starts all brokers and waits until they see each other as alive.
     pub(crate) fn start_cluster(&self, security: &[BrokerSecurity]) -> Vec<BrokerProcess> {
         let brokers: Vec<BrokerProcess> = security
             .iter()
@@ -184,7 +188,7 @@ impl BrokerFixture {
     }
 }
 
-/// A running broker. It is killed when this is dropped.
+/// A running broker, which is killed on drop.
 pub(crate) struct BrokerProcess {
     pub(crate) id: usize,
     pub(crate) process: ChildProcess,
@@ -192,8 +196,8 @@ pub(crate) struct BrokerProcess {
 }
 
 impl BrokerProcess {
-    /// Returns the state of each member in its view, itself included, or an error if it does not
-    /// respond.
+    /// Returns the state of every member in the broker's view, including itself, or an error if it
+    /// doesn't respond.
     pub(crate) fn states(&self) -> Result<MemberStates, String> {
         let response = self.get("/members")?;
         let members = response.as_array().ok_or("no array")?;
@@ -204,7 +208,7 @@ impl BrokerProcess {
             .collect())
     }
 
-    /// Returns how often it has refused another node, or was refused, with `code`.
+    /// Returns how many refusals with `code` the broker has sent or received.
     pub(crate) fn refusals(&self, code: &str) -> u64 {
         self.get("/refusals")
             .unwrap()
@@ -215,7 +219,8 @@ impl BrokerProcess {
             .map_or(0, |refusal| refusal["count"].as_u64().unwrap())
     }
 
-    /// Waits until it has counted refusals with `code`. It does that after it has sent them.
+    /// Waits for the broker to count at least `count` refusals with `code`. A refusal is only
+    /// counted after it has been sent.
     pub(crate) fn wait_for_refusals(&self, code: &str, count: u64) {
         wait_until(code, TIMEOUT, || match self.refusals(code) {
             seen if seen >= count => Ok(()),
@@ -223,7 +228,7 @@ impl BrokerProcess {
         });
     }
 
-    /// Returns a JSON response from its management port.
+    /// Fetches JSON from the broker's management port.
     pub(crate) fn get(&self, path: &str) -> Result<Value, String> {
         let (head, body) = request(self.admin_port, "GET", path)?;
         if head.starts_with("HTTP/1.0 200") {
@@ -237,23 +242,23 @@ impl BrokerProcess {
         self.process.signal(signal);
     }
 
-    /// Waits until it has ended by itself.
+    /// Waits for the broker to exit.
     pub(crate) fn wait(&mut self) -> ExitStatus {
         self.process.wait(TIMEOUT)
     }
 }
 
-/// Member ids, each with the state in a view.
+/// Maps member ids to their states in a view.
 pub(crate) type MemberStates = BTreeMap<String, String>;
 
-/// Returns these ids, all alive.
+/// Returns a view in which all of `ids` are alive.
 pub(crate) fn alive(ids: impl IntoIterator<Item = usize>) -> MemberStates {
     ids.into_iter()
         .map(|id| (id.to_string(), "alive".to_owned()))
         .collect()
 }
 
-/// Returns these ids, all alive except one.
+/// Returns a view in which `one` is in `state` and the rest of `ids` are alive.
 pub(crate) fn all_but(
     ids: impl IntoIterator<Item = usize>,
     one: usize,
@@ -264,7 +269,7 @@ pub(crate) fn all_but(
     states
 }
 
-/// Waits until each of `brokers` sees exactly `expected`.
+/// Waits until every broker's view equals `expected`.
 pub(crate) fn wait_for_view(brokers: &[&BrokerProcess], expected: &MemberStates) {
     wait_until(&format!("all see {expected:?}"), TIMEOUT, || {
         brokers.iter().try_for_each(|broker| match broker.states() {
@@ -274,7 +279,7 @@ pub(crate) fn wait_for_view(brokers: &[&BrokerProcess], expected: &MemberStates)
     });
 }
 
-/// Returns the command for the binary, with only `variables` in its environment.
+/// Returns a command that runs the binary with only `variables` in its environment.
 pub(crate) fn phalanx(variables: &[(&str, String)]) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_phalanx"));
     command
@@ -283,12 +288,12 @@ pub(crate) fn phalanx(variables: &[(&str, String)]) -> Command {
     command
 }
 
-/// Sends a request to a management port. Returns the head and the body of the response.
+/// Sends a request to a management port and returns the response's head and body.
 pub(crate) fn request(port: u16, method: &str, path: &str) -> Result<(String, String), String> {
     request_with(port, method, path, "")
 }
 
-/// Like `request`, but with headers. Each ends with a line break.
+/// Like `request`, but with extra headers, each terminated by CRLF.
 pub(crate) fn request_with(
     port: u16,
     method: &str,

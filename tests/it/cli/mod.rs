@@ -1,5 +1,5 @@
-//! Tests with real processes of the real binary. They are configured only by their environment, as
-//! an operator does it.
+//! End-to-end tests that run the real binary, configuring it through environment variables as an
+//! operator would.
 
 mod admin;
 mod commands;

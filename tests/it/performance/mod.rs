@@ -1,4 +1,4 @@
-//! A soak test. `src/simulation/tests/performance` tests the published figures.
+//! The soak test. The published figures are tested in `src/simulation/tests/performance`.
 
 #[cfg(target_os = "linux")]
 mod soak;

@@ -1,8 +1,9 @@
-//! Mixed traffic among members that are killed and started again, for as long as you like.
-//! `docs/explanation/measured-results.md` says how to run it.
+//! A soak test that sends mixed traffic between members while repeatedly killing and restarting
+//! them. It can run for as long as you like, as described in
+//! `docs/explanation/measured-results.md`.
 //!
-//! All members run in this process. Therefore the test finds every file and every byte that any of
-//! them does not release.
+//! All members run in this process, so the test can detect any file descriptors or memory that they
+//! leak.
 
 use std::alloc::System;
 use std::collections::BTreeMap;
@@ -33,17 +34,17 @@ use crate::support::now;
 static ALLOCATOR: Cap<System> = Cap::new(System, usize::MAX);
 
 const MEMBERS: usize = 4;
-/// The number of tasks of each member that send.
+/// The number of sending tasks per member.
 const WORKERS: usize = 8;
-/// The time that a request, a message or the opening of a stream may take.
+/// The timeout for sending a request or message, or opening a stream.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
-/// The most time by which a timeout may be exceeded on a busy machine.
+/// How late a timeout may fire on a busy machine.
 const LATENESS_MAX: Duration = Duration::from_secs(10);
-/// The longest wait for anything else. It allows for a busy machine.
+/// The timeout for everything else, with room for a busy machine.
 const TIMEOUT: Duration = Duration::from_secs(60);
-/// In this time, the process makes all allocations that happen only once.
+/// Time allowed for the process to make its one-off allocations.
 const WARM_UP: Duration = Duration::from_secs(10);
-/// The lengths of payloads: empty, in one segment, in many, and the longest that there may be.
+/// Payload lengths, covering empty, single-segment, multi-segment and maximum-size payloads.
 const LENGTHS: [usize; 6] = [0, 128, 4 << 10, 65 << 10, 700 << 10, 4 << 20];
 const SUBJECTS: [&str; 8] = [
     "echo",
@@ -101,7 +102,7 @@ fn env_number(variable: &str) -> Option<u64> {
     Some(number.unwrap_or_else(|_| panic!("{variable}={text} is no number")))
 }
 
-/// All members, and the results of all their operations.
+/// The members and a tally of their operations' outcomes.
 struct SoakCluster {
     members: BTreeMap<usize, SoakMember>,
     rng: Pcg64,
@@ -125,7 +126,7 @@ impl SoakCluster {
         }
     }
 
-    /// Starts a member and its traffic. All members except the last one have QUIC.
+    /// Starts a member and its traffic. All but the last member use QUIC.
     async fn start(&mut self, number: usize) {
         let options = MessagingConfig {
             idle_timeout: Duration::from_secs(1),
@@ -164,7 +165,7 @@ impl SoakCluster {
         self.members.insert(number, member);
     }
 
-    /// Kills a member. All operations that it had begun must end too.
+    /// Kills a member and checks that all of its in-flight operations finish.
     async fn kill(&mut self, number: usize) {
         let mut member = self.members.remove(&number).unwrap();
         member.node.abort().await;
@@ -177,7 +178,7 @@ impl SoakCluster {
         timeout(TIMEOUT, ended).await.expect("all work ends");
     }
 
-    /// Stops all traffic until the process uses no more than `limit`. Returns its usage then.
+    /// Pauses all traffic, waits for resource usage to drop to `limit`, and returns the usage.
     async fn usage_when_idle(&mut self, limit: ResourceUsage) -> ResourceUsage {
         let nodes: Vec<_> = self.members.values().map(|it| it.node.clone()).collect();
         testing::wait_converged(&nodes).await;
@@ -205,7 +206,6 @@ impl SoakCluster {
     }
 }
 
-/// The resources that this process uses.
 #[derive(Clone, Copy, Debug)]
 struct ResourceUsage {
     files: usize,
@@ -225,13 +225,12 @@ impl ResourceUsage {
         }
     }
 
-    /// Links between members come and go, so each member may have one file more.
+    /// Connections between members come and go, so allow one extra file per member.
     fn is_within(self, limit: Self) -> bool {
         self.files <= limit.files + MEMBERS && self.allocated_kib <= limit.allocated_kib + 1024
     }
 }
 
-/// Registers the handlers of the test's subjects.
 fn register_handlers(messenger: &Messenger) {
     let echo = async |request: Request| Ok::<_, HandlerError>(request.into_payload());
     messenger.handle("echo", echo).forever();
@@ -260,7 +259,7 @@ fn register_handlers(messenger: &Messenger) {
     messenger.handle_streams("stream", hash).forever();
 }
 
-/// Sends messages, requests and streams, one after the other, until its member is killed.
+/// Sends messages, requests and streams one at a time until its member is killed.
 struct TrafficGenerator {
     messenger: Messenger,
     rng: Pcg64,
@@ -292,7 +291,7 @@ impl TrafficGenerator {
         }
     }
 
-    /// Sends bytes, and checks the reply. Returns the name of the error if there is one.
+    /// Sends `bytes` and checks the reply, returning the error's name on failure.
     async fn send(&self, to: &MemberId, subject: &str, bytes: Bytes) -> Result<(), String> {
         if subject == "stream" {
             return self.stream(to, &bytes).await;

@@ -1,4 +1,5 @@
-//! A real browser without a window. It shows a page after its script has run.
+//! Renders pages in a real headless browser, so that tests can inspect them after their scripts
+//! have run.
 
 use std::path::Path;
 use std::process::{Command, Output};
@@ -8,9 +9,10 @@ use tempfile::TempDir;
 
 const NAMES: [&str; 4] = ["chromium", "chromium-browser", "google-chrome", "chrome"];
 
-/// Writes a screenshot into the directory in `PHALANX_PICTURES`, if this variable is set.
-/// `PHALANX_PICTURES=docs/pictures cargo test --test it ::browser_` updates the pictures of the
-/// documentation.
+/// Saves a screenshot to the directory named by `PHALANX_PICTURES`, if it is set.
+///
+/// To update the screenshots in the book, run `PHALANX_PICTURES=docs/pictures cargo test --test it
+/// ::browser_`.
 pub(crate) fn save_screenshot(name: &str, picture: &[u8]) {
     assert!(picture.starts_with(b"\x89PNG"));
     if let Some(directory) = std::env::var_os("PHALANX_PICTURES") {
@@ -24,7 +26,7 @@ pub(crate) fn save_screenshot(name: &str, picture: &[u8]) {
 pub(crate) struct HeadlessBrowser(&'static str);
 
 impl HeadlessBrowser {
-    /// Reports a skip and returns `None` if no browser is installed.
+    /// Finds an installed browser, or reports a skip and returns `None`.
     pub(crate) fn find() -> Option<Self> {
         let found = NAMES.into_iter().find(|name| is_installed(name));
         if found.is_none() {
@@ -33,14 +35,14 @@ impl HeadlessBrowser {
         found.map(Self)
     }
 
-    /// Returns the page as HTML, after its script has run. `fragment` is the text after the `#` of
-    /// the address.
+    /// Returns the page's HTML after its scripts have run. `fragment` is the part of the URL after
+    /// `#`.
     pub(crate) fn dump(&self, file: &Path, fragment: &str) -> String {
         let output = self.run(&["--dump-dom"], file, fragment);
         String::from_utf8(output.stdout).expect("a page is UTF-8")
     }
 
-    /// Returns a screenshot of the first `height` pixels of the page, as the bytes of a PNG.
+    /// Returns a PNG screenshot of the top `height` pixels of the page.
     pub(crate) fn screenshot(&self, file: &Path, height: u32) -> Vec<u8> {
         let dir = TempDir::new().expect("a place for the picture");
         let picture = dir.path().join("page.png");
@@ -50,7 +52,7 @@ impl HeadlessBrowser {
         std::fs::read(picture).expect("the browser made a picture")
     }
 
-    /// Runs the browser. It can reach only this file, because no host name resolves.
+    /// Runs the browser with name resolution disabled, so that it can only load `file`.
     fn run(&self, options: &[&str], file: &Path, fragment: &str) -> Output {
         let profile = TempDir::new().expect("a place for the profile");
         let output = Command::new(self.0)

@@ -1,4 +1,5 @@
-//! Test helpers: nodes, child processes, free ports, waits with a timeout, and browsers.
+//! Test helpers for starting nodes and child processes, finding free ports, waiting for conditions
+//! and driving browsers.
 
 pub(crate) mod browser;
 mod nodes;
@@ -14,7 +15,7 @@ pub(crate) use wait::{TIMEOUT, until, wait_until, with_timeout};
 
 use phalanx_time::Timestamp;
 
-/// Returns the real time, because openssl uses it for the dates of certificates.
+/// Returns the real time, since that's what openssl dates its certificates by.
 #[expect(
     clippy::disallowed_methods,
     reason = "certificates made by openssl are dated by the real clock"

@@ -1,8 +1,7 @@
-//! [`NodeFixture`]: starts nodes in the process of a test, on the simulated network or on loopback
-//! sockets.
+//! Starts in-process nodes, either on the simulated network or on loopback sockets.
 //!
-//! A test is an `async fn` that takes a fixture, and is listed in [`node_tests!`]. A function that
-//! is not listed causes a warning about dead code.
+//! To write a test, define an `async fn` that takes a [`NodeFixture`] and list it in
+//! [`node_tests!`]. Forgetting to list it triggers a dead code warning.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
@@ -26,9 +25,10 @@ use tokio::runtime::Builder;
 
 use super::with_timeout;
 
-/// Runs each function in a [`TestRuntime`], once with each of these constructors of
-/// [`NodeFixture`]. For example, `node_tests!(Simulated, [tls, quic]: NAME)` defines the tests
-/// `NAME::tls` and `NAME::quic`.
+/// Defines a test for each combination of function and [`NodeFixture`] constructor, running on the
+/// given [`TestRuntime`].
+///
+/// For example, `node_tests!(Simulated, [tls, quic]: NAME)` defines `NAME::tls` and `NAME::quic`.
 macro_rules! node_tests {
     ($runtime:ident, $fixtures:tt: $($name:ident),+ $(,)?) => {$(
         mod $name {
@@ -45,20 +45,20 @@ macro_rules! node_tests {
 }
 pub(crate) use node_tests;
 
-/// The network, the clock and the threads of a test.
+/// The network, clock and threading model that a test runs with.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum TestRuntime {
-    /// The simulated network in virtual time. `PHALANX_REAL_SOCKETS=1` turns it into `Sockets`.
+    /// The simulated network in virtual time, or `Sockets` if `PHALANX_REAL_SOCKETS=1` is set.
     Simulated,
-    /// Like `Simulated`, but the variable turns it into `Threads`.
+    /// Like `Simulated`, but switches to `Threads` when real sockets are requested.
     SimulatedOrThreads,
-    /// Loopback sockets and the real clock, on one thread.
+    /// Loopback sockets in real time, on a single thread.
     Sockets,
     /// Like `Sockets`, but with two worker threads.
     Threads,
 }
 
-/// Tests are boxed, so that the generic code of the runtimes is compiled only once.
+/// Tests are boxed so that the generic runtime code is only compiled once.
 type BoxedTest = fn(NodeFixture) -> Pin<Box<dyn Future<Output = ()>>>;
 
 impl TestRuntime {
@@ -96,14 +96,14 @@ impl TestRuntime {
     }
 }
 
-/// Starts nodes, in plaintext or with certificates from files. Outside of a [`TestRuntime`], they
-/// use loopback sockets.
+/// Starts nodes, either in plaintext or with certificate files. Outside a [`TestRuntime`], they use
+/// loopback sockets.
 pub(crate) struct NodeFixture {
-    /// The simulated network, or `None` for the sockets of the operating system.
+    /// The simulated network, or `None` when using real sockets.
     pub(crate) network: Option<Testbed>,
-    /// The seed for the test's own random choices. `PHALANX_SEEDS` decides it.
+    /// The seed for the test's own random choices, controlled by `PHALANX_SEEDS`.
     pub(crate) seed: u64,
-    /// The transport of messages.
+    /// The transport used for messages.
     pub(crate) transport: Transport,
     pub(crate) membership: SwimConfig,
     /// Whether all nodes use the same certificate.
@@ -139,12 +139,12 @@ impl NodeFixture {
         }
     }
 
-    /// Issues certificates with another CA of the same name from now on.
+    /// Switches to a new CA with the same name for all future certificates.
     pub(crate) fn replace_ca(&mut self) {
         self.ca = Some(TestCa::with_key("ours", b"next"));
     }
 
-    /// Returns the sockets and the wall clock of a member's host.
+    /// Returns the runtime that provides a member's sockets and wall clock.
     pub(crate) fn runtime(&self, name: &str) -> Arc<dyn NodeRuntime> {
         match &self.network {
             Some(network) => network.node(name).config().unwrap().runtime.unwrap(),
@@ -152,7 +152,7 @@ impl NodeFixture {
         }
     }
 
-    /// Returns the address of a member's host, with port 0.
+    /// Returns the member's host address with port 0.
     pub(crate) fn any_port(&self, name: &str) -> SocketAddr {
         let ip = match &self.network {
             Some(network) => network
@@ -176,7 +176,7 @@ impl NodeFixture {
         }
     }
 
-    /// Returns the CA's certificate, which is not secret.
+    /// Returns the CA's public certificate, or `None` if TLS is disabled.
     pub(crate) fn ca_pem(&self) -> Option<String> {
         Some(self.ca.as_ref()?.pem())
     }
@@ -195,7 +195,7 @@ impl NodeFixture {
         self.root.path().join(format!("{name}.pem"))
     }
 
-    /// Writes a new certificate for a node. Does nothing in plaintext.
+    /// Writes a new certificate for a node. Does nothing if TLS is disabled.
     pub(crate) fn issue(&self, name: &str) {
         let Some(ca) = &self.ca else {
             return;
@@ -209,14 +209,15 @@ impl NodeFixture {
         fs::write(files.certificate_chain, certificate.chain).unwrap();
     }
 
-    /// Returns the hash of a node's certificate, or `None` in plaintext.
+    /// Returns the hash of a node's certificate, or `None` if TLS is disabled.
     pub(crate) fn certificate(&self, name: &str) -> Option<[u8; 32]> {
         self.ca.as_ref()?;
         let leaf = CertificateDer::from_pem_file(self.chain(name)).unwrap();
         Some(sha256(&leaf))
     }
 
-    /// Returns the builder of a node on a free port. With TLS, `issue` must write its files.
+    /// Returns a builder for a node on a free port. With TLS enabled, call `issue` to create its
+    /// files before starting it.
     pub(crate) fn builder(&self, name: &str) -> NodeBuilder {
         let builder = Node::builder()
             .member_id(name)
@@ -255,7 +256,7 @@ impl NodeFixture {
         self.pair_with(MessagingConfig::default()).await
     }
 
-    /// Returns the members 1 and 2.
+    /// Starts members 1 and 2, and waits for them to converge.
     pub(crate) async fn pair_with(&self, options: MessagingConfig) -> (Node, Node) {
         let one = self.start_with("1", None, options).await;
         let two = self.start_with("2", Some(&one), options).await;
@@ -263,7 +264,7 @@ impl NodeFixture {
         (one, two)
     }
 
-    /// Returns the members 1 to 3.
+    /// Starts members 1 to 3, and waits for them to converge.
     pub(crate) async fn trio(&self) -> [Node; 3] {
         let (one, two) = self.pair().await;
         let three = self.start("3", Some(&one)).await;
@@ -271,7 +272,7 @@ impl NodeFixture {
         [one, two, three]
     }
 
-    /// Starts members with these ids, and waits until each has all of them in its live view.
+    /// Starts members with the given ids and waits until all their live views are complete.
     pub(crate) async fn cluster(&self, ids: impl IntoIterator<Item = usize>) -> Vec<Node> {
         let mut nodes = Vec::new();
         for id in ids {

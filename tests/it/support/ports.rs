@@ -1,16 +1,15 @@
-//! Ports for processes that need them before they start.
+//! Finds free ports for processes that have to be given one before they start.
 
 use std::net::{Ipv4Addr, TcpListener, UdpSocket};
 use std::ops::RangeInclusive;
 use std::process;
 use std::sync::atomic::{AtomicU16, Ordering};
 
-/// Returns `count` neighbouring ports that are free on loopback, for TCP and for UDP. They are
-/// below the ports that systems use for outgoing connections. Therefore a capture of these ports
-/// has no foreign connections.
+/// Returns `count` consecutive loopback ports that are free for both TCP and UDP.
 ///
-/// The ports are not reserved, so a test must use them at once. Each call and each process begins
-/// at another port.
+/// They lie below the ephemeral range, so capturing them won't pick up unrelated connections. The
+/// ports aren't reserved and should be used right away, although each call and each process starts
+/// its search at a different port.
 pub(crate) fn free_ports(count: u16) -> RangeInclusive<u16> {
     static CALLS: AtomicU16 = AtomicU16::new(0);
     assert!((1..=STRIDE).contains(&count), "at most {STRIDE} ports");

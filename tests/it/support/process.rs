@@ -1,4 +1,4 @@
-//! Child processes that end with the test.
+//! Child processes that are cleaned up when the test ends.
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
@@ -11,16 +11,16 @@ use phalanx_test_support::repository;
 use super::wait_until;
 
 /// Sends a signal such as `TERM` to a process, or to a process group if `target` is negative.
-/// Returns false if there is none.
+/// Returns `false` if the target doesn't exist.
 pub(crate) fn send_signal(signal: &str, target: i64) -> bool {
-    // Every shell has `kill` built in, but small container images lack the program.
+    // Use the shell's builtin, since minimal container images have no `kill` binary.
     let mut shell = Command::new("sh");
     shell.args(["-c", &format!("kill -s {signal} -- {target}")]);
     shell.output().unwrap().status.success()
 }
 
-/// Returns a command of Cargo for the repository. It has the profile of the tests, so that it finds
-/// the examples and libraries that `cargo test` has built.
+/// Returns a Cargo command for this repository. It uses the same profile as the tests in order to
+/// reuse the examples and libraries that `cargo test` has built.
 pub(crate) fn cargo(subcommand: &str) -> Command {
     let is_debug = cfg!(debug_assertions);
     let mut cargo = Command::new(env!("CARGO"));
@@ -30,8 +30,9 @@ pub(crate) fn cargo(subcommand: &str) -> Command {
     cargo
 }
 
-/// A running process. Its output goes to two files. It is killed when this is dropped. If the test
-/// fails, its standard error is printed.
+/// A running process whose output is captured to files.
+///
+/// The process is killed on drop, and its stderr is printed if the test has failed.
 pub(crate) struct ChildProcess {
     name: String,
     child: Child,
@@ -40,7 +41,7 @@ pub(crate) struct ChildProcess {
 }
 
 impl ChildProcess {
-    /// Starts `command`. Its output goes to `NAME.out` and `NAME.err` in `directory`.
+    /// Starts `command`, redirecting its output to `NAME.out` and `NAME.err` in `directory`.
     pub(crate) fn spawn(name: &str, command: &mut Command, directory: &Path) -> Self {
         let stdout = directory.join(format!("{name}.out"));
         let stderr = directory.join(format!("{name}.err"));
@@ -58,19 +59,20 @@ impl ChildProcess {
         }
     }
 
-    /// Returns its process id.
+    /// Returns the process id.
     pub(crate) fn id(&self) -> u32 {
         self.child.id()
     }
 
-    /// Sends a signal by name: `TERM`, `INT` or `STOP`. To kill the process, drop this.
+    /// Sends a signal by name, such as `TERM`, `INT` or `STOP`. To kill the process, drop it
+    /// instead.
     pub(crate) fn signal(&self, signal: &str) {
         let is_sent = send_signal(signal, self.id().into());
         assert!(is_sent, "kill -{signal} {}", self.name);
     }
 
-    /// Pauses the process, and waits until it is stopped. Its threads may go on for a moment after
-    /// the signal.
+    /// Pauses the process and waits for it to stop, since its threads may keep running briefly
+    /// after the signal.
     #[cfg(unix)]
     pub(crate) fn stop(&self) {
         use rustix::process::{Pid, WaitId, WaitIdOptions, waitid};
@@ -80,7 +82,7 @@ impl ChildProcess {
         waitid(process, WaitIdOptions::STOPPED).expect("the process has not ended");
     }
 
-    /// Waits until it has ended by itself.
+    /// Waits for the process to exit.
     pub(crate) fn wait(&mut self, timeout: Duration) -> ExitStatus {
         let what = format!("{} ends", self.name);
         wait_until(&what, timeout, || {
@@ -88,23 +90,23 @@ impl ChildProcess {
         })
     }
 
-    /// Returns how it ended, or `None` if it still runs.
+    /// Returns the exit status, or `None` if the process is still running.
     pub(crate) fn exit_status(&mut self) -> Option<ExitStatus> {
         self.child.try_wait().unwrap()
     }
 
-    /// Returns its standard output so far.
+    /// Returns everything written to stdout so far.
     pub(crate) fn stdout(&self) -> Vec<u8> {
         fs::read(&self.stdout).unwrap()
     }
 
-    /// Returns its standard error so far.
+    /// Returns everything written to stderr so far.
     pub(crate) fn stderr(&self) -> String {
         String::from_utf8_lossy(&fs::read(&self.stderr).unwrap()).into_owned()
     }
 
-    /// Waits until its standard error contains `text`, and returns all of it. A process may log an
-    /// event after its other effects are visible.
+    /// Waits until stderr contains `text` and returns all of it. An event may be logged after its
+    /// other effects are already visible.
     pub(crate) fn wait_for_stderr(&self, text: &str) -> String {
         let what = format!("{} logs `{text}`", self.name);
         wait_until(&what, super::TIMEOUT, || {
@@ -120,7 +122,7 @@ impl ChildProcess {
 
 impl Drop for ChildProcess {
     fn drop(&mut self) {
-        // An error means that it has already ended.
+        // This only fails if the process has already exited.
         let _ = self.child.kill();
         let _ = self.child.wait();
         if thread::panicking() {

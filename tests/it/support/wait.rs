@@ -1,13 +1,13 @@
-//! Functions that wait for a condition, with a timeout.
+//! Helpers that wait for a condition with a timeout.
 
 use std::thread;
 use std::time::{Duration, Instant};
 
-/// Calls `check` until it succeeds, and returns its result.
+/// Polls `check` until it succeeds and returns its result.
 ///
 /// # Panics
 ///
-/// After `timeout`. The message has the last error of `check`.
+/// Panics with the last error from `check` if `timeout` elapses first.
 #[expect(
     clippy::disallowed_methods,
     reason = "a deadline for real processes runs on the real clock"
@@ -29,13 +29,13 @@ pub(crate) fn wait_until<T>(
     }
 }
 
-/// The time between two checks.
+/// The delay between checks.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
-/// This is longer than anything takes. Only a test that hangs waits so long.
+/// Longer than anything should take, so only a hung test will hit it.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Waits for a future, and panics after [`TIMEOUT`].
+/// Awaits a future, panicking if it takes longer than [`TIMEOUT`].
 pub(crate) async fn with_timeout<T>(future: impl Future<Output = T>) -> T {
     let done = tokio::time::timeout(TIMEOUT, future).await;
     done.expect("the future completes in time")

@@ -1,6 +1,7 @@
-//! A page in a real browser, which the test controls. It reads texts, presses keys and takes
-//! screenshots. The protocol is WebDriver (W3C), with commands of Chromium where WebDriver has
-//! none.
+//! Drives a real browser so that tests can read text, press keys and take screenshots.
+//!
+//! This uses the W3C WebDriver protocol, falling back to Chromium's own commands where WebDriver
+//! has no equivalent.
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{Ipv4Addr, TcpStream};
@@ -17,7 +18,7 @@ use super::{ChildProcess, free_ports, wait_until};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The size of a window, in CSS pixels.
+/// A window size in CSS pixels.
 #[derive(Clone, Copy)]
 pub(crate) struct Viewport {
     width: u32,
@@ -35,7 +36,7 @@ impl Viewport {
     };
 }
 
-/// A window of a browser. The browser ends when this is dropped.
+/// A browser window. Dropping it closes the browser.
 pub(crate) struct BrowserPage {
     port: u16,
     session: String,
@@ -44,7 +45,8 @@ pub(crate) struct BrowserPage {
 }
 
 impl BrowserPage {
-    /// Opens an empty window. Reports a skip and returns `None` if there is no browser or no driver.
+    /// Opens a blank window, or reports a skip and returns `None` if the browser or its driver
+    /// isn't installed.
     pub(crate) fn open() -> Option<Self> {
         HeadlessBrowser::find()?;
         if !require("chromedriver") {
@@ -63,7 +65,7 @@ impl BrowserPage {
         wait_until("the driver is ready", TIMEOUT, || {
             driver_request(port, "GET", "/status", None)
         });
-        // The browser can reach only this machine, because no host name resolves.
+        // Disable name resolution so that the browser can only reach this machine.
         let options = [
             "--headless=new",
             "--no-sandbox",
@@ -86,13 +88,13 @@ impl BrowserPage {
         self.command("url", &json!({ "url": url }));
     }
 
-    /// Returns the result of a script.
+    /// Runs a script and returns its result.
     pub(crate) fn run(&self, script: &str) -> Value {
         self.command("execute/sync", &json!({ "script": script, "args": [] }))
     }
 
-    /// Returns the text of the first element that a selector finds, or an empty text if there is
-    /// none.
+    /// Returns the text of the first element matching `selector`, or an empty string if nothing
+    /// matches.
     pub(crate) fn text(&self, selector: &str) -> String {
         let selector = json!(selector);
         let found = self.run(&format!(
@@ -101,7 +103,7 @@ impl BrowserPage {
         found.as_str().unwrap().to_owned()
     }
 
-    /// Waits until the text of an element has these words.
+    /// Waits until the element's text contains `words`.
     pub(crate) fn wait_for(&self, selector: &str, words: &str) {
         let what = format!("{selector} contains {words:?}");
         wait_until(&what, TIMEOUT, || {
@@ -111,7 +113,7 @@ impl BrowserPage {
         });
     }
 
-    /// Presses keys. They go to the element that has the focus.
+    /// Sends key presses to the focused element.
     pub(crate) fn press(&self, keys: &str) {
         let keys = keys.chars().flat_map(|key| {
             ["keyDown", "keyUp"].map(|kind| json!({ "type": kind, "value": key.to_string() }))
@@ -121,8 +123,7 @@ impl BrowserPage {
         self.command("actions", &json!({ "actions": [keyboard] }));
     }
 
-    /// Returns the role and the name of the element that has the focus, as a screen reader reads
-    /// them.
+    /// Returns the focused element's role and name, as a screen reader would announce them.
     pub(crate) fn focused(&self) -> (String, String) {
         let active = self.get("element/active");
         let element = active.as_object().unwrap().values().next().unwrap();
@@ -133,7 +134,7 @@ impl BrowserPage {
         (property("computedrole"), property("computedlabel"))
     }
 
-    /// Sets the colour scheme, light or dark, and the viewport.
+    /// Sets the viewport and the colour scheme, which is `light` or `dark`.
     pub(crate) fn emulate(&self, scheme: &str, viewport: Viewport) {
         let Viewport { width, height } = viewport;
         let feature = json!({ "name": "prefers-color-scheme", "value": scheme });
@@ -145,13 +146,13 @@ impl BrowserPage {
         self.chromium("Emulation.setDeviceMetricsOverride", &size);
     }
 
-    /// Returns a screenshot as the bytes of a PNG.
+    /// Returns a PNG screenshot.
     pub(crate) fn screenshot(&self) -> Vec<u8> {
         let capture = self.chromium("Page.captureScreenshot", &json!({ "format": "png" }));
         Base64::decode_vec(capture["data"].as_str().unwrap()).unwrap()
     }
 
-    /// Returns the errors and warnings of the browser since the last call.
+    /// Returns the errors and warnings that the browser has logged since the last call.
     pub(crate) fn console_errors(&self) -> Vec<String> {
         self.command("se/log", &json!({ "type": "browser" }))
             .as_array()
@@ -180,7 +181,7 @@ impl BrowserPage {
 }
 
 impl Drop for BrowserPage {
-    /// The driver ends the browser only on request.
+    /// The driver won't close the browser unless asked to.
     fn drop(&mut self) {
         let path = format!("/session/{}", self.session);
         if let Err(error) = driver_request(self.port, "DELETE", &path, None) {
@@ -189,7 +190,7 @@ impl Drop for BrowserPage {
     }
 }
 
-/// Sends a request to the driver, and returns the value of its response.
+/// Sends a request to the driver and returns the response's `value`.
 fn driver_request(
     port: u16,
     method: &str,

@@ -1,5 +1,4 @@
-//! Compares the sizes of a TLS handshake on the virtual network with real handshakes over loopback
-//! sockets.
+//! Checks the simulator's TLS handshake sizes against real handshakes over loopback sockets.
 
 use std::io::{self, Read, Write};
 use std::net::{TcpListener, TcpStream};
@@ -16,10 +15,10 @@ use rustls::{ClientConnection, ServerConnection};
 
 use super::certificates::manifest::with_clock_at;
 
-/// The largest difference between the model and a real handshake.
+/// How far the model may deviate from a real handshake.
 const TOLERANCE_PERCENT: usize = 2;
 
-/// A stream that counts the bytes of each flight and records their direction.
+/// A stream that records the size and direction of each flight.
 struct CountingStream {
     stream: TcpStream,
     flights: Vec<(FlightDirection, usize)>,
@@ -60,7 +59,7 @@ impl Write for CountingStream {
     }
 }
 
-/// Returns the flights of a handshake between two nodes with this trust, as the dialer sees them.
+/// Runs a handshake with `trust` on both sides and returns its flights as seen by the dialer.
 fn flights(trust: &TlsContext) -> Vec<(FlightDirection, usize)> {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let addr = listener.local_addr().unwrap();

@@ -1,4 +1,4 @@
-//! The OpenSSL recipes published by Zeebe and Cribl, run with the installed `openssl`.
+//! Runs the OpenSSL recipes published by Zeebe and Cribl with the installed `openssl`.
 //!
 //! Every prompt is answered with Enter, which yields unusual files: no host names, the same subject
 //! and serial number throughout, and a CA with a different PEM label.
@@ -14,25 +14,26 @@ use tempfile::TempDir;
 
 use crate::support::now;
 
-/// The files that a recipe creates, in a directory that exists as long as this.
+/// The files created by a recipe, in a directory that is deleted on drop.
 pub(crate) struct OpensslRecipe {
     directory: TempDir,
-    /// The nodes in the order of the recipe.
+    /// The nodes, in the order that the recipe creates them.
     pub(crate) nodes: Vec<NodeCertFiles>,
 }
 
-/// The files of one node.
+/// One node's certificate files.
 #[derive(Clone, Debug)]
 pub(crate) struct NodeCertFiles {
-    /// `certificateChainPath`.
+    /// The value for `certificateChainPath`.
     pub(crate) chain: PathBuf,
-    /// `privateKeyPath`.
+    /// The value for `privateKeyPath`.
     pub(crate) key: PathBuf,
-    /// `trustedCertificatesPath`, if the CA is not in the chain file.
+    /// The value for `trustedCertificatesPath`, if the CA isn't in the chain file.
     pub(crate) trusted: Option<PathBuf>,
 }
 
-/// The answers to openssl's questions for names. With them, every certificate has the same subject.
+/// Accepts the default for each of openssl's prompts, which gives every certificate the same
+/// subject.
 const ENTER: &str = "\n\n\n\n\n\n\n\n\n";
 
 /// The kind of certificate that `openssl x509 -req` writes when given no extensions.
@@ -56,19 +57,19 @@ impl CertForm {
     }
 }
 
-/// The location of the root certificate in Cribl's recipe.
+/// Where Cribl's recipe puts the root certificate.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum RootCertLocation {
-    /// After the node's own certificate, in one file.
+    /// In the same file as the node's certificate, after it.
     InChainFile,
     /// In a separate file.
     Separate,
 }
 
 impl OpensslRecipe {
-    /// Creates the nodes A, B and C, each with a chain file, as in Zeebe's documentation.
+    /// Creates chain files for nodes A, B and C by following Zeebe's documentation.
     ///
-    /// Reports a skip and returns `None` if openssl is not installed.
+    /// Reports a skip and returns `None` if openssl isn't installed.
     pub(crate) fn chain_files() -> Option<Self> {
         let mut recipe = Self::new()?;
         for command in CHAIN_FILES.lines().filter(|line| !line.is_empty()) {
@@ -113,7 +114,8 @@ impl OpensslRecipe {
         }
     }
 
-    /// Signs the request `{name}.csr` with the key of `issuer`, and writes `{name}.pem` in `form`.
+    /// Signs `{name}.csr` with `issuer`'s key and writes the result to `{name}.pem` in the given
+    /// `form`.
     fn sign(&self, name: &str, issuer: &str, form: CertForm) {
         let signer = if name == issuer {
             format!("-key {name}.key")
@@ -135,9 +137,9 @@ impl OpensslRecipe {
         assert_eq!(CertForm::of(&file), form, "{name}");
     }
 
-    /// Creates a leader and a worker with one root certificate, as in Cribl's blog.
+    /// Creates a leader and a worker under one root certificate by following Cribl's blog.
     ///
-    /// Reports a skip and returns `None` if openssl is not installed.
+    /// Reports a skip and returns `None` if openssl isn't installed.
     pub(crate) fn leader_and_worker(root: RootCertLocation) -> Option<Self> {
         let mut recipe = Self::new()?;
         for command in LEADER_AND_WORKER.lines().filter(|line| !line.is_empty()) {
@@ -159,7 +161,7 @@ impl OpensslRecipe {
         Some(recipe)
     }
 
-    /// Returns the directory of the files, for processes with relative paths.
+    /// Returns the directory containing the files, for processes that use relative paths.
     pub(crate) fn directory(&self) -> &Path {
         self.directory.path()
     }
@@ -174,7 +176,7 @@ impl OpensslRecipe {
         })
     }
 
-    /// Runs one command in a shell, with `answers` as its input.
+    /// Runs a shell command with `answers` on its stdin.
     fn run(&self, command: &str, answers: &str) {
         let mut shell = Command::new("sh")
             .args(["-c", command])
@@ -185,7 +187,7 @@ impl OpensslRecipe {
             .spawn()
             .unwrap();
         let mut keyboard = shell.stdin.take().expect("it is piped");
-        // A command that asks no question may already have ended.
+        // A command that doesn't prompt may have exited already.
         let _ = keyboard.write_all(answers.as_bytes());
         drop(keyboard);
         let output = shell.wait_with_output().unwrap();
@@ -205,7 +207,7 @@ impl OpensslRecipe {
 }
 
 impl NodeCertFiles {
-    /// Returns these files as options of the library.
+    /// Returns a `TlsConfig` that uses these files.
     pub(crate) fn options(&self) -> TlsConfig {
         TlsConfig {
             certificate_chain: self.chain.clone(),
@@ -251,7 +253,7 @@ openssl x509 -req -in leader.csr -CA root.pem -CAkey root.key -CAcreateserial -o
 openssl x509 -req -in worker.csr -CA root.pem -CAkey root.key -CAcreateserial -out worker.pem -days 365 -sha256
 ";
 
-/// The commands run as written, and every question is answered with Enter.
+/// Runs the commands as published, answering every prompt with Enter.
 #[test]
 fn openssl_recipe_nodes_trust_each_other() {
     let Some(recipe) = OpensslRecipe::chain_files() else {
@@ -271,8 +273,8 @@ fn openssl_recipe_nodes_trust_each_other() {
     }
 }
 
-/// All nodes share one self-signed certificate from `openssl req -x509`. This file is also a
-/// complete chain file.
+/// All nodes share one self-signed certificate from `openssl req -x509`, which is a complete chain
+/// file by itself.
 #[test]
 fn shared_self_signed_certificate_is_trusted() {
     let Some(recipe) = OpensslRecipe::new() else {

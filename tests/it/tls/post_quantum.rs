@@ -1,5 +1,5 @@
-//! The key exchange. It is hybrid with ML-KEM if both ends support that, and `requirePostQuantum`
-//! can require it.
+//! Tests the hybrid ML-KEM key exchange, which is used whenever both ends support it and can be
+//! enforced with `requirePostQuantum`.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -32,8 +32,8 @@ node_tests!(Simulated, [tls]:
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 
-/// A node that requires it refuses other nodes, as listener and as dialer, and the other end reads
-/// the code. A node that does not require it reports the key exchange that was agreed.
+/// A node that requires it refuses classical peers with a code they can read, whether it's
+/// listening or dialing. Otherwise it just reports the negotiated key exchange.
 async fn require_post_quantum_rejects_classical_key_exchange(fixture: NodeFixture) {
     let fixture = KeyExchangeFixture::new(fixture);
     let classical = kx_group::X25519;
@@ -78,7 +78,7 @@ async fn hybrid_key_exchange_is_negotiated(fixture: NodeFixture) {
     }
 }
 
-/// One self-signed certificate for a node and a peer. The key exchange of the peer can be chosen.
+/// A node and a peer with a configurable key exchange, sharing one self-signed certificate.
 struct KeyExchangeFixture {
     hosts: NodeFixture,
     chain: String,
@@ -116,8 +116,8 @@ impl KeyExchangeFixture {
         TransportSecurity::Tls(TlsContext::from_pem(&pem, now()).unwrap().0)
     }
 
-    /// A node listens, and the peer dials. Returns the node's result, and the bytes that the peer
-    /// has read.
+    /// Has the peer dial a listening node. Returns the node's result and the bytes that the peer
+    /// received.
     async fn listen(
         &self,
         required: bool,
@@ -177,8 +177,8 @@ impl KeyExchangeFixture {
 
 type KxGroup = &'static dyn SupportedKxGroup;
 
-/// Returns the bytes that the node sends after the handshake. It sends nothing unless it refuses
-/// the peer, so the wait is short if no refusal is expected.
+/// Returns whatever the node sends after the handshake. It only sends anything when refusing the
+/// peer, so the wait is kept short unless a refusal is expected.
 async fn read_refusal(
     mut stream: impl AsyncRead + Unpin,
     required: bool,

@@ -1,8 +1,9 @@
-//! A peer follows the protocol up to some frame, and sends garbage in the same write.
+//! Tests peers that follow the protocol up to a certain frame and then append garbage to the same
+//! write.
 //!
-//! The link task then rejects the garbage while the driver is still replying to the valid frames,
-//! an interleaving that tests of the state machine alone never see. Test builds check for
-//! arithmetic overflow, so a miscounted byte panics the node.
+//! The link task rejects the garbage while the driver is still replying to the valid frames, an
+//! interleaving that state machine tests never see. Test builds check for arithmetic overflow, so a
+//! miscounted byte will panic the node.
 
 use std::net::SocketAddr;
 
@@ -36,7 +37,7 @@ node_tests!(
     garbage_on_message_connection_is_refused,
 );
 
-/// Neither a frame header nor a session frame header.
+/// Bytes that are invalid as both a frame header and a session frame header.
 const GARBAGE: [u8; 16] = [0xff; 16];
 const UNKNOWN: Frame = Frame::Unknown { kind: 0x7f, len: 0 };
 const PING: Frame = Frame::Request {
@@ -126,8 +127,8 @@ const fn ends_join(frame: &Frame) -> bool {
     matches!(frame, Frame::Page { last: true, .. })
 }
 
-/// A real state machine on a single connection, whose bytes the test controls. Its clock stands
-/// still, and its datagrams and other dials are dropped.
+/// A real state machine on a single connection, with the test controlling the bytes. Its clock
+/// stands still, and its datagrams and other dials are dropped.
 struct Peer {
     core: Membership,
     now: Timestamp,
@@ -137,7 +138,7 @@ struct Peer {
 }
 
 impl Peer {
-    /// Opens a connection for a join, without sending any frame yet.
+    /// Opens a connection for a join without sending any frames yet.
     async fn dial(fixture: &NodeFixture, name: &str, victim: &Node) -> Self {
         let now = wall_clock();
         fixture.issue(name);
@@ -167,7 +168,7 @@ impl Peer {
         }
     }
 
-    /// Completes a join, and keeps its connection open.
+    /// Completes a join and keeps the connection open.
     async fn join(fixture: &NodeFixture, victim: &Node) -> Self {
         let mut peer = Self::dial(fixture, "member", victim).await;
         loop {
@@ -227,7 +228,7 @@ impl Peer {
         }
     }
 
-    /// Reads from the victim until the state machine has a frame for it.
+    /// Reads from the victim until the state machine has a frame to send back.
     async fn next_frame(&mut self) -> Frame {
         loop {
             match self.next_output() {

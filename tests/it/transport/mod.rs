@@ -1,4 +1,4 @@
-//! Tests of sockets and links, and of the captured traffic between nodes.
+//! Tests sockets and connections, and inspects captured traffic between nodes.
 
 mod garbage;
 pub(crate) mod packet_capture;

@@ -1,6 +1,7 @@
-//! The transport: ports, the handshake in both directions, and links. Raw sockets are the other
-//! end, so the tests use the real bytes. They run on the real clock, because they test how the
-//! transport uses the sockets of the operating system.
+//! Tests the transport layer: binding ports, handshakes in both directions, and framed connections.
+//!
+//! The peer is a raw socket, so the tests see the actual bytes on the wire. They exercise the
+//! operating system's sockets and therefore run in real time.
 
 use std::any::Any;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -50,7 +51,8 @@ async fn port_zero_binds_same_tcp_and_udp_port() {
 #[tokio::test]
 async fn disabled_udp_binds_no_udp_socket() {
     let system = SystemRuntime::default();
-    // The system chooses a port that is free for TCP. Another test may have it for UDP.
+    // Retry, since the system picks a port that's free for TCP but another test may be using it for
+    // UDP.
     wait_until("another socket can use the port for UDP", TIMEOUT, || {
         let listener = tcp::bind("127.0.0.1:0".parse().unwrap(), &system).unwrap();
         let bound = GossipSocket::bind(listener.local_addr().unwrap(), &system);
@@ -66,7 +68,7 @@ async fn bind_error_names_port_and_protocol() {
     assert_eq!(error.to_string(), format!("cannot bind TCP {addr}"));
     assert_eq!(error.source.kind(), std::io::ErrorKind::AddrInUse);
     drop(listener);
-    // A child process of another test has copies of all sockets until it executes its program.
+    // Another test's child process may hold copies of our sockets between fork and exec.
     let expected = format!("cannot bind UDP {addr}");
     until(|| bind(&addr.to_string()).unwrap_err().to_string() == expected).await;
     drop(udp);
@@ -101,7 +103,7 @@ async fn dual_stack_socket_reports_canonical_source_address() {
         ("[::]:0", "127.0.0.1:0"),
         ("[::]:0", "[::1]:0"),
     ] {
-        // With IPv6 switched off, `[::]` can still be bound, but `[::1]` cannot.
+        // With IPv6 disabled, binding `[::]` still works but `[::1]` doesn't.
         let other = GossipSocket::bind(other.parse().unwrap(), &SystemRuntime::default());
         let (Ok((_listener, udp)), Ok(other)) = (bind(bound), other) else {
             phalanx_test_support::skip("IPv6");
@@ -142,8 +144,8 @@ async fn tls_listener_refuses_plaintext_frame() {
     let mut node = TestListener::new(TransportSecurity::tls()).await;
     let mut peer = node.dial_raw().await;
     let result = node.accept();
-    // The frame is sent byte by byte, and it is longer than the node will ever read. The refusal
-    // still arrives.
+    // The refusal must still arrive when the frame trickles in byte by byte and is longer than the
+    // node will ever read.
     let hello = Frame::Hello {
         hello: vec![0; 40_000],
         proof: Vec::new(),
@@ -196,8 +198,8 @@ async fn listener_does_not_respond_to_garbage() {
             let (result, _node) = with_timeout(result).await;
             assert_eq!(code(result), None);
             let mut response = Vec::new();
-            // A connection that is closed with unread bytes ends with a reset, which is an error
-            // here, or with a normal end.
+            // Ignore the result, since closing a connection with unread data may or may not cause a
+            // reset.
             let _ = with_timeout(peer.read_to_end(&mut response)).await;
             assert!(response.is_empty());
         }
@@ -250,7 +252,8 @@ async fn handshake_with_silent_listener_times_out() {
 
 #[tokio::test]
 async fn dial_to_closed_port_is_unreachable() {
-    // Nothing listens on the dialer's port of a connection, and no other test can take that port.
+    // Use an open connection's source port, which has no listener and can't be taken by another
+    // test.
     let (_link, peer) = TestLink::with_raw_peer().await;
     let addr = peer.local_addr().unwrap();
     let error = dial(addr, &TransportSecurity::Plain).await.err().unwrap();
@@ -272,7 +275,8 @@ async fn tls_dialer_detects_plaintext_listener_by_alert() {
     );
 }
 
-/// A plaintext node reads the first byte before it sends anything, and answers with its alert.
+/// A plaintext node would never do this, since it reads the first byte before sending anything and
+/// answers with an alert.
 #[tokio::test]
 async fn frame_after_client_hello_is_protocol_violation() {
     let (listener, _udp) = bind("127.0.0.1:0").unwrap();
@@ -375,7 +379,7 @@ async fn link_reports_parts_of_long_frame() {
     assert_eq!(two.frame().await, frame);
 }
 
-/// No application protocol, and that of a web client or server.
+/// Returns two foreign ALPN configurations: none at all, and plain HTTP.
 fn other_protocols() -> [Vec<Vec<u8>>; 2] {
     [Vec::new(), vec![b"http/1.1".to_vec()]]
 }
@@ -415,7 +419,8 @@ async fn server_without_our_alpn_is_not_a_node() {
     let TransportSecurity::Tls(trusted) = TransportSecurity::tls() else {
         unreachable!("it is TLS");
     };
-    // A web server's certificate is usually untrusted too, but that must not be a permanent error.
+    // A web server's certificate is usually untrusted too, but that must not make the error
+    // permanent.
     let TestCertificate { chain, key, .. } = TestCertificate::self_signed(b"web server");
     let pem = TlsPem {
         certificate_chain: chain.as_bytes(),
@@ -535,8 +540,8 @@ async fn connection_limits_bytes_from_unauthenticated_peer() {
 async fn socket_handover_keeps_bytes_read_past_last_frame() {
     for security in [TransportSecurity::Plain, TransportSecurity::tls()] {
         let (dialer, mut listener) = TestLink::secured_pair(&security).await;
-        // The bytes after the last frame in the same write are not parsed as frames, and are not a
-        // violation of the protocol.
+        // Bytes that follow the last frame in the same write must not be parsed as frames or
+        // treated as a protocol violation.
         let mut dialer = dialer.detach().await;
         let bytes = b"no frame at all, but something else";
         let sent = [&Frame::Ready.encode().unwrap()[..], bytes].concat();
@@ -688,7 +693,7 @@ impl TestListener {
     }
 }
 
-/// One end of a link.
+/// One end of a framed connection.
 struct TestLink {
     handle: LinkHandle,
     events: mpsc::Receiver<((), LinkEvent)>,
@@ -731,7 +736,8 @@ impl TestLink {
         (Self::open(dialed), Self::open(accepted))
     }
 
-    /// Like `pair`, but also for plaintext, where the listener waits for the dialer's first byte.
+    /// Like `pair`, but also works for plaintext, where the listener waits for the dialer's first
+    /// byte.
     async fn secured_pair(security: &TransportSecurity) -> (Self, Self) {
         if let TransportSecurity::Tls(_) = security {
             return Self::pair(security).await;
@@ -771,7 +777,7 @@ impl TestLink {
         detached
     }
 
-    /// Returns the next whole frame, or the end of the link.
+    /// Returns the next complete frame, or the error that closed the connection.
     async fn event(&mut self) -> Result<Frame, LinkError> {
         loop {
             match with_timeout(self.events.recv()).await.unwrap().1 {
@@ -796,7 +802,7 @@ trait SecurityExt {
 }
 
 impl SecurityExt for TransportSecurity {
-    /// Returns TLS with one shared certificate, because these tests do not check trust.
+    /// Uses one shared certificate, since these tests aren't about trust.
     fn tls() -> Self {
         let TestCertificate { chain, key, .. } = &*CERTIFICATE;
         let pem = TlsPem {
@@ -813,6 +819,6 @@ fn leaf_hash() -> [u8; 32] {
     sha256(&CertificateDer::from_pem_slice(CERTIFICATE.leaf.as_bytes()).unwrap())
 }
 
-/// One certificate for the whole run.
+/// The certificate shared by all of these tests.
 static CERTIFICATE: LazyLock<TestCertificate> =
     LazyLock::new(|| TestCertificate::self_signed(b"all"));

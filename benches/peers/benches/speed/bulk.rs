@@ -1,7 +1,7 @@
-//! A long byte stream, compared with the same copy on a bare connection.
+//! Compares byte stream throughput with a bare connection.
 //!
-//! Both sides write the same buffer until they have written enough bytes, and read into a buffer of
-//! the same length. The time ends when the reader confirms that it has all bytes.
+//! Both variants repeatedly write the same buffer and read into a buffer of equal size. The clock
+//! stops when the reader confirms that it has received everything.
 
 use peers::baseline::{self, AsyncDuplex};
 use peers::fixture::{BenchFixture, TransportMode, check_transport, id};
@@ -11,9 +11,9 @@ use phalanx::{HandlerGuard, IncomingStream, Node};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::Instant;
 
-/// The length of each write and each read, on both sides.
+/// The size of each read and write, for both variants.
 const BUFFER_LEN: usize = 64 * 1024;
-/// The number of bytes that are copied over TLS in a round.
+/// How many bytes each round copies over TLS.
 const TLS_LEN: usize = 128 << 20;
 
 pub(crate) async fn measure(
@@ -85,7 +85,7 @@ async fn compare_tls_with_plain(
     ratio.measure(args, round).await
 }
 
-/// Measures the speed of TLS relative to TCP on this machine, without Phalanx.
+/// Measures how TLS compares with plain TCP on this machine, without Phalanx.
 async fn compare_bare_tls_with_plain(
     args: &BenchArgs,
     fixture: &BenchFixture,
@@ -98,7 +98,7 @@ async fn compare_bare_tls_with_plain(
     ratio.measure(args, round).await
 }
 
-/// Two nodes. The second one reads streams.
+/// A pair of nodes, the second of which drains incoming streams.
 pub(crate) struct StreamBenchNodes {
     nodes: Vec<Node>,
     _reader: HandlerGuard,
@@ -127,7 +127,7 @@ impl StreamBenchNodes {
         }
     }
 
-    /// Opens a stream and writes `len` bytes. Returns the number of bytes per second.
+    /// Writes `len` bytes to a new stream and returns the throughput in bytes per second.
     pub(crate) async fn copy(&self, len: usize) -> Result<f64, BoxError> {
         let messenger = self.nodes[0].messenger();
         let copying = async move {
@@ -142,7 +142,7 @@ impl StreamBenchNodes {
     }
 }
 
-/// A bare connection. Its listener reads.
+/// A bare connection that copies from the dialer to the listener.
 struct BaselineConnection {
     dialer: Option<Box<dyn AsyncDuplex>>,
     listener: Option<Box<dyn AsyncDuplex>>,
@@ -193,7 +193,7 @@ async fn write_all(to: &mut (impl AsyncWriteExt + Unpin), len: usize) -> Result<
     Ok(())
 }
 
-/// Reads `len` bytes, or fewer if the stream ends.
+/// Reads `len` bytes, stopping early if the stream ends.
 async fn read_all(from: &mut (impl AsyncReadExt + Unpin), len: usize) -> Result<(), BoxError> {
     let mut buffer = vec![0; BUFFER_LEN];
     let mut left = len;

@@ -1,5 +1,5 @@
-//! gRPC with tonic. One unary method returns the bytes that it receives, over the same TLS as the
-//! bare connections.
+//! The gRPC baseline, a unary echo method served by tonic with the same TLS setup as the bare
+//! connections.
 
 use std::convert::Infallible;
 use std::future::{Ready, ready};
@@ -24,12 +24,11 @@ use tonic::transport::server::Connected;
 use tonic::transport::{Channel, Endpoint, Server};
 use tonic::{Request, Response, Status};
 
-/// The size of the windows. It is the same as for our requests, so that neither side waits for a
-/// window.
+/// The HTTP/2 window size, matched to our request window so that neither side is limited by flow
+/// control.
 const WINDOW: u32 = 8 << 20;
 
-/// One HTTP/2 connection to a server that returns the bytes of each request. Clones share the
-/// connection.
+/// A client for the echo server. Clones share a single HTTP/2 connection.
 #[derive(Clone)]
 pub(crate) struct EchoClient(Grpc<Channel>);
 
@@ -64,7 +63,7 @@ impl EchoClient {
     }
 }
 
-/// The server's end of the connection. tonic accepts any type that reports the peer's address.
+/// The server end of the connection, wrapped to implement tonic's `Connected`.
 struct GrpcServerStream(TlsStream<TcpStream>);
 
 impl Connected for GrpcServerStream {
@@ -149,7 +148,7 @@ impl UnaryService<Bytes> for EchoMethod {
     }
 }
 
-/// A codec that sends plain bytes without protobuf.
+/// A codec that passes bytes through without protobuf encoding.
 struct BytesCodec;
 
 impl Codec for BytesCodec {

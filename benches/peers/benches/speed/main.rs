@@ -1,11 +1,12 @@
-//! The speed of messages and streams, compared with bare connections, quinn and tonic:
-//! `cargo bench --manifest-path benches/peers/Cargo.toml --bench speed -- NAME…`. `--short` only
-//! checks that the benchmarks work.
+//! Compares the speed of messages and streams with bare connections, quinn and tonic.
 //!
-//! Our side is two nodes and their public API. The other side is the same sockets without Phalanx,
-//! or gRPC over them. Both sides run in one process and one runtime, over loopback, with the same
-//! certificates, cipher suite and lengths of reads and writes. They take turns in each round.
-//! `docs/explanation/measured-results.md` describes each line of the output.
+//! Run it with `cargo bench --manifest-path benches/peers/Cargo.toml --bench speed --
+//! NAME…`, adding `--short` for a quick smoke test.
+//!
+//! Phalanx is measured through the public API of two nodes. The baseline is either the same kind of
+//! socket without Phalanx, or gRPC on top of it. Both run over loopback in the same process and
+//! runtime, with the same certificates, cipher suite and read and write sizes, and they take turns
+//! within each round. See `docs/explanation/measured-results.md` for how to read the output.
 
 mod bulk;
 mod grpc;

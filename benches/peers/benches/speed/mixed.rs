@@ -1,4 +1,4 @@
-//! Small requests, while a long byte stream uses the same connection.
+//! Measures the latency of small requests that share a connection with a bulk stream.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -9,10 +9,10 @@ use peers::{BenchArgs, BoxError};
 
 use crate::{bulk, requests};
 
-/// The number of requests in a round.
+/// The number of requests per round.
 const COUNT: usize = 1_000;
 const LEN: usize = 128;
-/// The length of each copy. Copies go on for as long as the requests take.
+/// The size of each copy. Copying repeats until the requests have finished.
 const COPIED_LEN: usize = 64 << 20;
 
 pub(crate) async fn measure(
@@ -68,7 +68,7 @@ async fn compare_with_idle(
     Ok(ratio)
 }
 
-/// Measures the time of requests while a stream is always active.
+/// Measures request latencies while a stream is continuously copying.
 async fn latencies_during_bulk(
     requester: &requests::RequestBenchNodes,
     copier: &Arc<bulk::StreamBenchNodes>,

@@ -1,5 +1,4 @@
-//! Requests and their replies. Their number per second is compared with gRPC, and the time of one
-//! request with a bare exchange of frames.
+//! Compares request throughput with gRPC, and request latency with a bare exchange of frames.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use peers::baseline::{self, AsyncDuplex};
@@ -13,7 +12,7 @@ use tokio::time::Instant;
 
 use crate::grpc::EchoClient;
 
-/// The number of requests in a round.
+/// The number of requests per round.
 const COUNT: usize = 16_000;
 /// The number of concurrent requests in the throughput benchmarks.
 const CONCURRENCY: usize = 64;
@@ -60,7 +59,7 @@ pub(crate) async fn measure(
     Ok(ratios)
 }
 
-/// Measures the median time of a single request, without others at the same time.
+/// Compares the median latency of requests sent one at a time.
 async fn compare_with_frames(
     args: &BenchArgs,
     fixture: &BenchFixture,
@@ -113,8 +112,8 @@ async fn compare_with_grpc(
     ratio.measure(args, round).await
 }
 
-/// Returns how many requests complete per second, if `tasks` tasks send `count` requests each, one
-/// after another.
+/// Returns the requests per second achieved when `tasks` tasks each send `count` sequential
+/// requests.
 async fn rate<F>(tasks: usize, count: usize, new_task: impl Fn() -> F) -> Result<f64, BoxError>
 where
     F: Future<Output = Result<(), BoxError>> + Send + 'static,
@@ -130,7 +129,7 @@ where
     Ok((tasks * count) as f64 / start.elapsed().as_secs_f64())
 }
 
-/// Two nodes. The second one returns the bytes of each request.
+/// A pair of nodes, the second of which echoes every request.
 pub(crate) struct RequestBenchNodes {
     pub(crate) nodes: Vec<Node>,
     _echo: HandlerGuard,
@@ -153,7 +152,7 @@ impl RequestBenchNodes {
         Self { nodes, _echo: echo }
     }
 
-    /// Returns the time of each of `count` requests, in seconds.
+    /// Sends `count` requests one at a time and returns their latencies in seconds.
     pub(crate) async fn sequential_latencies(
         &self,
         count: usize,
@@ -224,8 +223,8 @@ async fn grpc_request_loop(mut grpc: EchoClient, count: usize, len: usize) -> Re
     Ok(())
 }
 
-/// Frames on a bare TLS connection. Each begins with a length of four bytes. A task at the other
-/// end returns them.
+/// A bare TLS connection carrying frames with a four-byte length prefix, which a task on the other
+/// side echoes back.
 struct FramedConnection {
     stream: BufReader<Box<dyn AsyncDuplex>>,
     frame: BytesMut,

@@ -1,4 +1,4 @@
-//! Small requests, while many streams with slow readers use the same connection.
+//! Measures the latency of small requests that share a connection with many slowly read streams.
 
 use std::time::Duration;
 
@@ -15,13 +15,13 @@ use tokio::time::sleep;
 use crate::requests::RequestBenchNodes;
 
 const STREAMS: usize = 32;
-/// The number of requests in a round.
+/// The number of requests per round.
 const COUNT: usize = 4_000;
 const LEN: usize = 128;
-/// Each reader takes this many bytes in each [`READ_INTERVAL`], which is 64 KiB a second.
+/// How many bytes each reader consumes per [`READ_INTERVAL`], which works out to 64 KiB/s.
 const READ_LEN: usize = 1024;
 const READ_INTERVAL: Duration = Duration::from_micros(1_000_000 / 64);
-/// Each reader takes this many bytes at full speed first, so that its window has grown.
+/// How many bytes each reader first consumes at full speed, to grow its window.
 const WARM_UP_LEN: usize = 2 << 20;
 
 pub(crate) async fn measure(
@@ -60,8 +60,7 @@ pub(crate) async fn measure(
     Ok(ratios)
 }
 
-/// Opens the streams, whose writers are always ahead of their readers. They end when the set is
-/// dropped.
+/// Opens streams whose writers always outpace their readers. Dropping the returned set closes them.
 async fn start_streams(
     pair: &RequestBenchNodes,
     warm_up_len: usize,

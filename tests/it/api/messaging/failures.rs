@@ -1,5 +1,5 @@
-//! Each way in which a message can fail has its own error, which also says whether the message may
-//! have arrived.
+//! Tests that each kind of messaging failure returns its own error, which also says whether the
+//! message may have been delivered.
 
 use std::panic::resume_unwind;
 use std::sync::Arc;
@@ -35,7 +35,7 @@ over_all_transports!(
 );
 node_tests!(Simulated, [plaintext]: messenger_of_dropped_node_names_cause);
 
-/// Panics without calling the panic hook, through which the testbed would fail the run.
+/// Panics without invoking the panic hook, which the testbed uses to fail the run.
 fn panic_without_hook() -> Result<Bytes, HandlerError> {
     resume_unwind(Box::new("not today"))
 }
@@ -87,7 +87,7 @@ async fn failed_request_returns_specific_error(fixture: NodeFixture) {
         ("2", "long", 1, reply_too_large, Unknown),
         ("2", "", 1, MessageError::invalid_subject(0), NotSent),
     ];
-    // The result is the same if the sender is another member or the node itself.
+    // The result must be the same whether the sender is a remote member or the node itself.
     for sender in [&one, &two] {
         for (to, subject, len, error, delivery) in &rows {
             let payload = vec![7; *len];
@@ -148,7 +148,7 @@ async fn handler_can_be_added_replaced_and_removed(fixture: NodeFixture) {
     assert_eq!(call().await, Err(MessageError::NoHandler));
 }
 
-/// Counts the handlers that have begun, and those that were dropped.
+/// Counts how many handlers have started and how many have been dropped.
 #[derive(Clone, Default)]
 struct HandlerCounters(Arc<(AtomicUsize, AtomicUsize)>);
 
@@ -183,7 +183,7 @@ async fn handler_is_cancelled_when_caller_gives_up(fixture: NodeFixture) {
         .handle("never", move |_| handled.clone().never());
     let messenger = one.messenger();
     let to = id("2");
-    // After this request there is a connection, so the next request is sent at once.
+    // Establish a connection first so that the next request is sent immediately.
     let nobody = send_request(&one, "2", "nobody", "").await;
     assert_eq!(nobody, Err(MessageError::NoHandler));
     // On a slow machine, a request can time out before it reaches the handler.
@@ -200,7 +200,8 @@ async fn handler_is_cancelled_when_caller_gives_up(fixture: NodeFixture) {
         timeout *= 2;
         assert!(timeout < Duration::from_secs(60), "{delivery:?}");
     }
-    // A cancelled call is open until the server confirms it. After that, no handler starts late.
+    // A cancelled call stays open until the server confirms the cancellation, after which no
+    // handler can start.
     let has_no_call = || AdminHandle::new(&one).stats().messaging.calls == 0;
     until(has_no_call).await;
     until(|| counters.dropped() == counters.started()).await;
@@ -247,7 +248,7 @@ async fn aborted_node_fails_pending_requests(fixture: NodeFixture) {
     let error = send_request(&two, "1", "x", "").await.unwrap_err();
     assert!(matches!(error, MessageError::NodeStopped { .. }), "{error}");
     assert_eq!(error.delivery(), NotSent);
-    // The node still counts as a member, but its process is gone.
+    // The node is still listed as a member, but its process is gone.
     let error = send_request(&one, "2", "x", "").await.unwrap_err();
     let is_gone = matches!(
         error,
@@ -257,7 +258,7 @@ async fn aborted_node_fails_pending_requests(fixture: NodeFixture) {
     assert_eq!(error.delivery(), NotSent);
 }
 
-/// The peer follows the messaging protocol, but has not authenticated.
+/// The peer speaks the messaging protocol but hasn't authenticated.
 async fn unauthenticated_peer_cannot_send_requests(fixture: NodeFixture) {
     let (one, _two) = fixture.pair().await;
     let handled = Arc::new(AtomicUsize::new(0));
@@ -299,7 +300,7 @@ impl IncomingHandler for NullHandler {
     fn stream(&self, _: OfferedStream) {}
 }
 
-/// Returns a TLS context that trusts the cluster's CA, but has a self-signed certificate.
+/// Returns a TLS context that trusts the cluster's CA but presents a self-signed certificate.
 pub(super) fn self_signed_context(ca_pem: &str) -> TlsContext {
     let TestCertificate { chain, key, .. } = TestCertificate::self_signed(b"untrusted");
     let pem = TlsPem {

@@ -1,4 +1,4 @@
-//! Two connected nodes, and functions that send messages with a timeout.
+//! A connected pair of nodes, plus helpers for sending messages with a timeout.
 
 use std::net::UdpSocket;
 
@@ -13,7 +13,7 @@ use tokio::sync::mpsc;
 use crate::support::wait_until;
 pub(super) use crate::support::{NodeFixture, TIMEOUT, until, with_timeout};
 
-/// Two connected members. `server` echoes requests, and passes accepted streams to the test.
+/// Two connected members. `server` echoes requests and hands the streams it accepts to the test.
 pub(super) struct ConnectedNodes {
     pub(super) client: Node,
     pub(super) server: Node,
@@ -26,15 +26,17 @@ impl ConnectedNodes {
         Self::between(fixture, client, server).await
     }
 
-    /// Connects two members, and checks that they use the transport of the fixture.
+    /// Connects two members, asserting that they use the fixture's transport.
     pub(super) async fn between(fixture: &NodeFixture, client: Node, server: Node) -> Self {
         let pair = Self::try_between(fixture, client, server).await;
         pair.expect("the client fell back from QUIC to TCP")
     }
 
     /// Like [`Self::between`], but stops both nodes and returns `None` if they fall back from QUIC
-    /// to TCP. On the real clock, that happens whenever the process stalls for longer than the QUIC
-    /// handshake timeout, and the nodes then keep using the TCP connection.
+    /// to TCP.
+    ///
+    /// In real time, this happens whenever the process stalls for longer than the QUIC handshake
+    /// timeout, and the nodes then stick with the TCP connection.
     pub(super) async fn try_between(
         fixture: &NodeFixture,
         client: Node,
@@ -54,7 +56,7 @@ impl ConnectedNodes {
             accepted,
         };
         pair.assert_echo().await;
-        // On a busy machine, a hedged dial over TCP can be quicker. QUIC is preferred once it is open.
+        // On a busy machine the hedged TCP dial may win, but QUIC takes over once it connects.
         let uses_transport = || {
             let mut connections = pair.client.connections().into_iter();
             connections.any(|it| it.has_messages && it.transport == fixture.transport)
@@ -78,7 +80,7 @@ impl ConnectedNodes {
         assert_eq!(reply.unwrap(), "x");
     }
 
-    /// Returns the client's and the server's end of a new stream.
+    /// Opens a stream and returns its client and server ends.
     pub(super) async fn stream(&mut self) -> (ByteStream, ByteStream) {
         let opened = open(&self.client, self.server_id().as_str(), "pair").await;
         let opened = opened.unwrap();
@@ -86,13 +88,14 @@ impl ConnectedNodes {
     }
 }
 
-/// Aborts a node. While the returned socket exists, no other node gets its address, because a node
-/// needs its port for UDP too. Connections to the address are still refused. A simulated host
-/// never reuses a port, so it needs no socket.
+/// Aborts a node and keeps other nodes from taking its address.
+///
+/// Holding the returned UDP socket is enough, since a node needs its port for both protocols, and
+/// TCP connections are still refused. Returns `None` for simulated hosts, which never reuse ports.
 pub(super) async fn abort_and_reserve_port(node: &Node) -> Option<UdpSocket> {
     let addr = node.addr();
     node.abort().await;
-    // A child process of another test has copies of all sockets until it executes its program.
+    // Another test's child process may hold copies of our sockets between fork and exec.
     let bind = || UdpSocket::bind(addr).map_err(|error| error.to_string());
     let is_real = addr.ip().is_loopback();
     is_real.then(|| wait_until("the port is free", TIMEOUT, bind))
@@ -104,7 +107,7 @@ pub(super) async fn write_forever(mut stream: ByteStream) {
     while stream.write_bytes(chunk.clone()).await.is_ok() {}
 }
 
-/// Reads until the end or an error. Returns the number of bytes too.
+/// Reads until the stream ends or fails, returning the byte count and the outcome.
 pub(super) async fn read_all(mut stream: ByteStream) -> (usize, Result<(), StreamError>) {
     let mut len = 0;
     loop {
@@ -115,14 +118,13 @@ pub(super) async fn read_all(mut stream: ByteStream) -> (usize, Result<(), Strea
     }
 }
 
-/// Checks that a byte arrives over a stream.
+/// Asserts that a byte written to `writer` arrives at `reader`.
 pub(super) async fn assert_carries(writer: &mut ByteStream, reader: &mut ByteStream) {
     with_timeout(writer.write_bytes("x".into())).await.unwrap();
     let read = with_timeout(reader.read_bytes()).await;
     assert_eq!(read, Ok(Some("x".into())));
 }
 
-/// Sends a request to a member.
 pub(super) async fn send_request(
     node: &Node,
     to: &str,
@@ -132,7 +134,6 @@ pub(super) async fn send_request(
     with_timeout(node.messenger().request(&id(to), subject, payload)).await
 }
 
-/// Opens a stream to a member.
 pub(super) async fn open(node: &Node, to: &str, subject: &str) -> Result<ByteStream, MessageError> {
     with_timeout(node.messenger().open_stream(&id(to), subject)).await
 }

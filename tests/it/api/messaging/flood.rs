@@ -1,5 +1,6 @@
-//! An endless flood of handshakes from one address. This exercises a real socket's accept queue, so
-//! it runs on the real clock.
+//! Tests that a node withstands a continuous flood of handshakes from one address.
+//!
+//! This exercises a real socket's accept queue, so it runs in real time.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
@@ -23,18 +24,18 @@ use phalanx_node::AdminHandle;
 
 node_tests!(Threads, [tls]: handshake_flood_disturbs_no_connection_or_probe);
 
-/// An address of this machine that no member has.
+/// A local address that no member uses.
 const ATTACKER_IP: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 2);
-/// The number of concurrent connections. It is twice the number of unsecured connections that one
-/// address may have.
+/// The number of concurrent connections, which is twice the per-address limit for unsecured
+/// connections.
 const CONCURRENCY: usize = 32;
-/// The least number of handshakes.
+/// The minimum number of handshakes to perform.
 const HANDSHAKES: usize = 500;
-/// The least number of probes that each member makes during the test.
+/// The minimum number of probes that each member must complete during the flood.
 const PROBES: u64 = 3;
 
-/// Unauthenticated peers make a handshake and close the connection, write garbage, or send nothing.
-/// Meanwhile, existing connections stay open, and heartbeats, probes and requests succeed.
+/// Unauthenticated peers hang up after the handshake, write garbage or send nothing. Meanwhile,
+/// existing connections must stay open, and heartbeats, probes and requests must succeed.
 async fn handshake_flood_disturbs_no_connection_or_probe(fixture: NodeFixture) {
     let options = MessagingConfig {
         heartbeat_interval: Duration::from_millis(500),
@@ -58,7 +59,7 @@ async fn handshake_flood_disturbs_no_connection_or_probe(fixture: NodeFixture) {
         let count = Arc::clone(&count);
         flood.spawn(async move {
             loop {
-                // The listener closes connections above its limit. The test expects that.
+                // Errors are expected, since the listener closes connections beyond its limit.
                 let result = connect_unauthenticated(number, &connector, target).await;
                 count.fetch_add(usize::from(result.is_ok()), Ordering::Relaxed);
                 tokio::task::yield_now().await;
@@ -76,7 +77,7 @@ async fn handshake_flood_disturbs_no_connection_or_probe(fixture: NodeFixture) {
     assert_eq!(send_request(&two, "1", "echo", "y").await.unwrap(), "y");
     flood.shutdown().await;
 
-    // The members may have opened further connections in the meantime, for example for a sync.
+    // The members may have opened more connections in the meantime, for example to sync.
     let after = links(&nodes);
     assert!(
         before.iter().all(|link| after.contains(link)),
@@ -93,7 +94,7 @@ async fn connect_unauthenticated(
 ) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
     let socket = TcpSocket::new_v4()?;
     socket.bind((ATTACKER_IP, 0).into())?;
-    // The connection is closed with a reset, so that its port is free at once.
+    // Close with a reset so that the port is freed immediately.
     socket.set_zero_linger()?;
     let mut stream = socket.connect(target).await?;
     match number % 8 {
@@ -123,7 +124,7 @@ fn connector(fixture: &NodeFixture) -> TlsConnector {
     TlsConnector::from(Arc::new(config))
 }
 
-/// Returns the peers of all connections. A new connection has another port than the one before.
+/// Returns the peer address of every connection. A reconnect shows up as a different port.
 fn links(nodes: &[&Node]) -> Vec<(SocketAddr, bool)> {
     let mut all: Vec<_> = nodes
         .iter()

@@ -1,4 +1,5 @@
-//! Tests of handlers in all the forms that programs use, and of requests to many members.
+//! Tests the various ways to write a handler, requests to multiple members, and what happens to
+//! running handlers on removal or leave.
 
 use std::error::Error;
 use std::io;
@@ -28,10 +29,10 @@ node_tests!(Simulated, [plaintext]:
     graceful_handler_removal_waits_for_running_handlers,
 );
 
-/// The timeout of any step of a test.
+/// The timeout for each step in a test.
 pub(super) const TEST_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// Sends a request to the node's own handler. Returns the reply, or the text of the error.
+/// Sends a request to the node's own handler and returns the reply or the error message.
 async fn request_self(node: &Node, subject: &str, payload: &str) -> String {
     let to = node.id().clone();
     let messenger = node.messenger();
@@ -61,7 +62,7 @@ async fn foreign(request: Request) -> anyhow::Result<String> {
     Ok(with_context(str::from_utf8(request.payload())?)?.to_string())
 }
 
-/// A service with methods, as programs use it.
+/// A typical application service whose methods act as handlers.
 struct MultiplierService {
     factor: i64,
 }
@@ -77,7 +78,7 @@ impl MultiplierService {
     }
 }
 
-/// The program needs no additional types for any of these handlers.
+/// None of these handlers should require the application to define extra types.
 async fn message_handlers_accept_various_argument_and_return_types(fixture: NodeFixture) {
     let node = fixture.start("1", None).await;
     let messenger = node.messenger();
@@ -220,7 +221,7 @@ async fn stream_handler_error_reaches_stream_opener(fixture: NodeFixture) {
 
 async fn request_all_runs_concurrently_and_keeps_order(fixture: NodeFixture) {
     let nodes = fixture.cluster(0..3).await;
-    // No handler replies before all have received the request.
+    // No handler replies until all of them have received the request.
     let barrier = Arc::new(tokio::sync::Barrier::new(4));
     let _names = [0, 1, 2].map(|index| {
         let state = (Arc::clone(&barrier), index);
@@ -233,7 +234,7 @@ async fn request_all_runs_concurrently_and_keeps_order(fixture: NodeFixture) {
     });
     let messenger = nodes[0].messenger();
     let to = ["2", "absent", "0", "1", "2"].map(id);
-    // A spawned task requires that the future is `Send`.
+    // Spawning checks that the future is `Send`.
     let requests = tokio::spawn({
         let messenger = messenger.clone();
         let to = to.clone();
@@ -255,7 +256,7 @@ async fn request_all_runs_concurrently_and_keeps_order(fixture: NodeFixture) {
 
     let none = messenger.request_all([""; 0].map(id), "name", "").await;
     assert!(none.is_empty());
-    // The iterator must not prevent the future from being `Send`.
+    // Passing an iterator must not stop the future from being `Send`.
     let node = nodes[0].clone();
     let requests = tokio::spawn(async move {
         let live = node.live();
@@ -270,7 +271,7 @@ async fn request_all_runs_concurrently_and_keeps_order(fixture: NodeFixture) {
     assert!(unhandled.into_iter().all(no_handler));
 }
 
-/// Work that continues until the gate opens, and then needs another member.
+/// A job that blocks until the gate opens and then calls another member.
 #[derive(Clone)]
 struct GatedJob {
     begun: Arc<Semaphore>,
@@ -337,7 +338,8 @@ async fn leave_waits_for_requests_and_streams(fixture: NodeFixture) {
 
     let node = leaving.clone();
     let left = tokio::spawn(async move { node.leave(TEST_TIMEOUT).await });
-    // The other members give the node no more work. Soon it also accepts none.
+    // The other members stop routing work to the node, and soon afterwards it starts refusing work
+    // too.
     let drained = other.wait_until(|live| live.get(&id("0")).is_none());
     timeout(TEST_TIMEOUT, drained).await.unwrap().unwrap();
     let code = RefusalCode::Leaving;
@@ -380,7 +382,7 @@ async fn leave_cancels_requests_after_timeout(fixture: NodeFixture) {
     let _ = work.begun.acquire().await;
     let left = nodes[0].leave(Duration::from_millis(200));
     let left = timeout(TEST_TIMEOUT / 2, left).await.unwrap();
-    // The wait for the acknowledgement has a short limit, so a simulation checks that part.
+    // The acknowledgement is only awaited briefly, so that part is checked in a simulation instead.
     assert!(matches!(left, StopReason::LeaveTimedOut { .. }), "{left}");
     let error = call.await.unwrap().unwrap_err();
     assert_eq!(error.delivery(), DeliveryStatus::Unknown);

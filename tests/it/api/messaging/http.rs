@@ -1,4 +1,4 @@
-//! Servers and clients of HTTP and gRPC between whole nodes.
+//! Tests HTTP and gRPC clients and servers running over streams between nodes.
 
 use std::convert::Infallible;
 use std::error::Error;
@@ -41,7 +41,7 @@ node_tests!(Simulated, [plaintext]:
     grpc_service_streams_to_identified_member,
 );
 
-/// Serves a router at a node. The path `/who` returns the id of the client.
+/// Serves `router` on a node, adding a `/who` route that returns the client's member id.
 fn serve(node: &Node, router: Router) -> JoinHandle<io::Result<()>> {
     let who = async |ConnectInfo(peer): ConnectInfo<HttpPeer>| peer.to_string();
     let router = router.route("/who", get(who));
@@ -52,7 +52,7 @@ fn serve(node: &Node, router: Router) -> JoinHandle<io::Result<()>> {
     tokio::spawn(server.into_future())
 }
 
-/// Returns a client for HTTP/1.1 and one for HTTP/2.
+/// Returns an HTTP/1.1 client and an HTTP/2 client.
 fn clients(node: &Node) -> [HttpClient; 2] {
     let mut http2 = legacy::Client::builder(TokioExecutor::new());
     http2.http2_only(true);
@@ -69,7 +69,7 @@ async fn fetch(client: &HttpClient, uri: &str) -> Result<String, Box<dyn Error +
     Ok(String::from_utf8(body.to_vec())?)
 }
 
-/// Returns the [`MessageError`] among the causes of an error.
+/// Finds the [`MessageError`] in an error's source chain.
 fn cause<'a>(error: &'a (dyn Error + 'static)) -> Option<&'a MessageError> {
     let this = error.downcast_ref();
     this.or_else(|| cause(error.source()?))
@@ -118,7 +118,7 @@ async fn request_burst_beyond_stream_limit_completes(fixture: NodeFixture) {
     }
 }
 
-/// The server answers while the client still sends.
+/// The server starts responding while the client is still sending.
 async fn large_http_bodies_stream_in_both_directions(fixture: NodeFixture) {
     let nodes = fixture.cluster(0..2).await;
     let echo = post(async |body: Body| body).layer(DefaultBodyLimit::disable());
@@ -180,7 +180,7 @@ async fn leaving_server_finishes_open_requests(fixture: NodeFixture) {
     assert_eq!(cause(&*error), Some(&MessageError::NotAMember));
 }
 
-/// The third member's id looks like another id with a port.
+/// The third member's id looks like another member's id followed by a port.
 async fn uri_port_does_not_misroute_request(fixture: NodeFixture) {
     let nodes = fixture.cluster(0..2).await;
     let third = fixture.start("1:8080", Some(&nodes[0])).await;
@@ -258,7 +258,7 @@ async fn http_request_times_out_if_server_never_accepts(fixture: NodeFixture) {
         let error = fetch(&client, "http://A/").await.unwrap_err();
         cause(&*error).unwrap().clone()
     };
-    // On a slow machine, the short timeout can also expire before a refusal arrives.
+    // On a slow machine, the short timeout may expire before the refusal arrives.
     let refusal = async || loop {
         let error = error().await;
         if !matches!(error, MessageError::TimedOut { .. }) {
@@ -308,7 +308,7 @@ async fn grpc_service_streams_to_identified_member(fixture: NodeFixture) {
     let absent = Endpoint::from_static("http://absent");
     let error = absent.connect_with_connector(connector).await.unwrap_err();
     assert_eq!(cause(&error), Some(&MessageError::NotAMember));
-    // The server ends with its node, even without a signal.
+    // The server stops with its node, even without a shutdown signal.
     nodes[0].leave(Duration::from_millis(100)).await;
     timeout(TEST_TIMEOUT, server)
         .await

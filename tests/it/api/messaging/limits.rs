@@ -1,4 +1,5 @@
-//! Each limit of a connection, with all of its slots in use by slow readers or stuck handlers.
+//! Exhausts each per-connection limit with slow readers or stuck handlers, and checks that other
+//! traffic still gets through.
 
 use std::num::{NonZeroU32, NonZeroUsize};
 use std::sync::Arc;
@@ -22,7 +23,7 @@ over_all_transports!(
     full_request_window_blocks_no_stream,
 );
 
-/// The timeout of an operation that cannot succeed.
+/// The timeout for operations that are expected to block.
 const SHORT_TIMEOUT: Duration = Duration::from_millis(200);
 const NOT_SENT: MessageError = MessageError::timed_out(DeliveryStatus::NotSent);
 
@@ -49,7 +50,7 @@ async fn last_stream_slot_is_usable(fixture: NodeFixture) {
     assert_carries(&mut local, &mut remote).await;
 }
 
-/// Together, the unread bytes are more than the window of a QUIC connection.
+/// The unread data adds up to more than a QUIC connection's window.
 async fn unread_streams_block_no_request(fixture: NodeFixture) {
     const UNREAD: u32 = 136;
     const WINDOW: u32 = 128 << 10;
@@ -86,7 +87,7 @@ async fn stream_window_bounds_unread_bytes(fixture: NodeFixture) {
     until(|| received() >= WINDOW.into()).await;
     let blocked = timeout(SHORT_TIMEOUT, local.write_bytes(Bytes::from_static(b"x"))).await;
     assert!(blocked.is_err());
-    // The rest is the frames around the bytes.
+    // Allow a little extra for framing.
     assert!(received() < u64::from(WINDOW) + 1_000, "{}", received());
     local.finish().unwrap();
     assert_eq!(with_timeout(read_all(remote)).await, (LEN, Ok(())));
@@ -102,7 +103,7 @@ async fn full_call_slots_block_no_stream(fixture: NodeFixture) {
     load.check(&fixture).await;
 }
 
-/// Three calls are with their handlers, and eight fill the window of 8 MiB.
+/// Three calls reach their handlers, and eight more fill the 8 MiB window.
 async fn full_request_window_blocks_no_stream(fixture: NodeFixture) {
     let load = StuckHandlerLoad {
         subjects: 3,
@@ -113,7 +114,7 @@ async fn full_request_window_blocks_no_stream(fixture: NodeFixture) {
     load.check(&fixture).await;
 }
 
-/// More requests for stuck handlers than a connection admits.
+/// A load that sends stuck handlers more requests than a connection will admit.
 struct StuckHandlerLoad {
     subjects: usize,
     calls_per_subject: usize,
@@ -122,7 +123,7 @@ struct StuckHandlerLoad {
 }
 
 impl StuckHandlerLoad {
-    /// Checks that further requests wait, that streams go on, and that no request is lost.
+    /// Checks that the excess requests wait without being lost, and that streams keep working.
     async fn check(&self, fixture: &NodeFixture) {
         let options = MessagingConfig {
             handlers_max: NonZeroUsize::MIN,

@@ -1,4 +1,4 @@
-//! How much one connection buffers when every default limit is exhausted.
+//! Measures how much one connection buffers when every default limit is exhausted.
 
 use std::num::NonZeroUsize;
 use std::sync::Arc;
@@ -18,12 +18,14 @@ use crate::support::node_tests;
 node_tests!(Simulated, [plaintext, quic]: full_connection_buffers_at_most_100_mib);
 
 const MIB: usize = 1 << 20;
-/// The window for replies in flight, which a test cannot hold full because replies are always read.
+/// The window for in-flight replies. A test can't keep it full, since replies are always read.
 const REPLY_WINDOW: usize = 8 * MIB;
 
-/// Both ends open as many streams as they may, but only the client writes. Every byte
-/// accepted but not read sits in its send buffers and the server's receive windows. Since a connection is symmetric,
-/// that is what one end would hold if both were writing.
+/// Both ends open as many streams as they can, but only the client writes.
+///
+/// Every byte written but not yet read sits in the client's send buffers or the server's receive
+/// windows. Connections are symmetric, so the total equals what one end would hold if both were
+/// writing.
 async fn full_connection_buffers_at_most_100_mib(fixture: NodeFixture) {
     let options = MessagingConfig {
         handlers_max: NonZeroUsize::MIN,
@@ -87,14 +89,17 @@ async fn write_and_count(mut stream: ByteStream, written: Arc<AtomicUsize>) {
     }
 }
 
-/// A stream's window starts small and grows by the number of bytes read. Reads enough to reach
-/// `window`, and returns the stream along with how much was read.
+/// Reads enough to grow the stream's window to `window`, and returns the stream and the number of
+/// bytes read.
+///
+/// A window starts small and grows with every byte read.
 async fn grow_window(mut stream: ByteStream, window: usize) -> (ByteStream, usize) {
     let mut buffer = vec![0; window / 2];
     for _ in 0..2 {
         stream.read_exact(&mut buffer).await.unwrap();
     }
-    // Credit is returned in batches. Ending with one large read from a full buffer returns all of it.
+    // Credit is returned in batches, so finish with one large read from a full buffer to return all
+    // of it.
     sleep(Duration::from_secs(1)).await;
     stream.read_exact(&mut buffer).await.unwrap();
     (stream, 3 * buffer.len())

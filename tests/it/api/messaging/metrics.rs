@@ -1,5 +1,6 @@
-//! The metrics of a program's messages, read from the management port beside its handlers. The
-//! tests run on the real clock, because that port is always a socket of the operating system.
+//! Tests an application's messaging metrics by scraping them from the management port.
+//!
+//! That port is always a real socket, so these tests run in real time.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -12,7 +13,7 @@ use tokio::sync::Semaphore;
 use super::fixture::{NodeFixture, TIMEOUT, id, open, send_request, wait_converged, with_timeout};
 use crate::support::node_tests;
 
-/// The book shows this program.
+/// The example shown in the book.
 #[path = "../../../../examples/metrics.rs"]
 mod metrics_example;
 
@@ -108,7 +109,7 @@ async fn metric(admin_addr: SocketAddr, name: &str) -> f64 {
     value.parse().unwrap()
 }
 
-/// Reads the metrics until the value is as expected.
+/// Polls the metric `name` until it satisfies `condition`.
 async fn until(admin_addr: SocketAddr, name: &str, condition: impl Fn(f64) -> bool) {
     let met = async { while !condition(metric(admin_addr, name).await) {} };
     let waited = tokio::time::timeout(TIMEOUT, met).await;

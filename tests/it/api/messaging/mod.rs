@@ -1,10 +1,11 @@
-//! Messages and streams between whole nodes, in plaintext, over TLS and over QUIC.
+//! The transport conformance suite, which tests messages and streams between nodes over plaintext,
+//! TLS and QUIC.
 //!
-//! This is the conformance suite of the transports. It runs on the simulated network, and with
-//! `PHALANX_REAL_SOCKETS=1` on loopback sockets. Tests of the operating system always use these.
+//! The tests run on the simulated network by default. Set `PHALANX_REAL_SOCKETS=1` to use loopback
+//! sockets instead, as the tests that depend on the operating system always do.
 
-/// Runs each of these functions as the tests `NAME::plaintext`, `NAME::tls` and `NAME::quic`. The
-/// runtime is `Simulated`, unless another one comes before the list.
+/// Defines the tests `NAME::plaintext`, `NAME::tls` and `NAME::quic` for each listed function. They
+/// use the `Simulated` runtime unless the list is prefixed with a different one.
 macro_rules! over_all_transports {
     ($runtime:ident: $($name:ident),+ $(,)?) => {
         crate::support::node_tests!($runtime, [plaintext, tls, quic]: $($name),+);
@@ -75,7 +76,7 @@ async fn messages_flow_regardless_of_dial_direction(fixture: NodeFixture) {
         let sender = from.id().clone();
         assert_eq!(reply, format!("{to} received x from {sender}"));
     }
-    // Both ends use one connection for each pair.
+    // Each pair shares a single connection for both directions.
     assert_eq!(AdminHandle::new(&one).stats().messaging.connections, 2);
     let all_connections = one.connections();
     let connections = all_connections.iter().filter(|it| it.has_messages);
@@ -106,7 +107,6 @@ async fn messages_flow_regardless_of_dial_direction(fixture: NodeFixture) {
     assert_eq!((wants_reply, &payload[..]), (false, &b"it rains"[..]));
 }
 
-/// The handler sees the authenticated member id, and the member's certificate.
 async fn handler_sees_sender_id_and_certificate(fixture: NodeFixture) {
     let [one, two, three] = fixture.trio().await;
     let _who = one.messenger().handle("who", |request: Request| {
@@ -145,12 +145,13 @@ async fn requests_succeed_when_peers_dial_simultaneously(fixture: NodeFixture) {
     assert!(AdminHandle::new(&one).stats().messaging.connections <= 2);
 }
 
-/// A thousand requests at once are more than a node handles at a time. None is lost or refused.
+/// A burst of a thousand requests exceeds the concurrency limit, but none may be lost or refused.
 async fn request_burst_respects_handler_concurrency_limit(fixture: NodeFixture) {
     const HANDLED_MAX: usize = 16;
     let options = MessagingConfig {
         handlers_max: NonZeroUsize::new(HANDLED_MAX).unwrap(),
-        // The last request waits for all others, and that time depends on the machine.
+        // The last request waits for all the others, and how long that takes depends on the
+        // machine.
         request_timeout: Duration::MAX,
         ..MessagingConfig::default()
     };
@@ -164,7 +165,8 @@ async fn request_burst_respects_handler_concurrency_limit(fixture: NodeFixture) 
         let peak = Arc::clone(&peak_in_handler);
         async move {
             peak.fetch_max(running.fetch_add(1, Ordering::SeqCst) + 1, Ordering::SeqCst);
-            // On a slow machine, the first handlers would end before enough requests have arrived.
+            // On a slow machine, the first handlers would otherwise finish before enough requests
+            // had arrived.
             until(|| peak.load(Ordering::SeqCst) >= HANDLED_MAX).await;
             tokio::time::sleep(Duration::from_millis(1)).await;
             running.fetch_sub(1, Ordering::SeqCst);
@@ -189,8 +191,7 @@ async fn request_burst_respects_handler_concurrency_limit(fixture: NodeFixture) 
     assert_eq!(AdminHandle::new(&one).stats().messaging.connections, 1);
 }
 
-/// While a queue is full, senders get no confirmation that their messages are queued. No message is
-/// dropped.
+/// While the queue is full, senders wait for their acknowledgements and nothing is dropped.
 async fn full_queue_applies_backpressure_without_loss(fixture: NodeFixture) {
     let options = MessagingConfig {
         handlers_max: NonZeroUsize::new(1).unwrap(),
@@ -222,7 +223,7 @@ async fn full_queue_applies_backpressure_without_loss(fixture: NodeFixture) {
             acknowledged.fetch_add(1, Ordering::SeqCst);
         });
     }
-    // One message is being handled, and two are in the queue.
+    // One message is being handled and two are queued.
     until(|| acknowledged.load(Ordering::SeqCst) == 3).await;
     assert_eq!(handled.load(Ordering::SeqCst), 0);
     drop(closed);
@@ -232,7 +233,7 @@ async fn full_queue_applies_backpressure_without_loss(fixture: NodeFixture) {
     until(|| handled.load(Ordering::SeqCst) == 10).await;
 }
 
-/// Each end can read compressed data of the other, whatever compression it uses itself.
+/// Each end can decompress the other's data, regardless of its own setting.
 async fn peers_may_use_different_compression(fixture: NodeFixture) {
     use phalanx::MessageError;
     use phalanx_messages::Compression;
@@ -249,7 +250,7 @@ async fn peers_may_use_different_compression(fixture: NodeFixture) {
         let long = "compresses well ".repeat(10_000);
         let reply = send_request(&one, "2", "echo", long.clone()).await.unwrap();
         assert_eq!(reply, long);
-        // The limit applies to the length before compression.
+        // The limit applies to the uncompressed length.
         let len = (4 << 20) + 1;
         let max = 4 << 20;
         let refused = send_request(&one, "2", "echo", vec![0; len]).await;

@@ -1,7 +1,7 @@
-//! A message connection that is slow or delivers nothing, while gossip still works.
+//! Tests messaging connections that become slow or blocked while gossip keeps working.
 //!
-//! On real sockets, a proxy impairs the connection. The slow link always needs them, because its
-//! test measures how many bytes wait in the buffers of the operating system.
+//! On real sockets, a proxy impairs the connection. The slow-link test always uses them, since it
+//! measures how much data is queued in the operating system's buffers.
 
 use std::io::ErrorKind;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -31,7 +31,7 @@ over_all_transports!(
 );
 over_all_transports!(Threads: request_overtakes_streams_on_slow_link);
 
-/// This is longer than a node lingers after it has closed a connection.
+/// Longer than a node lingers after closing a connection.
 const DELAY: Duration = Duration::from_millis(2_500);
 
 async fn lost_connection_fails_trickling_stream(fixture: NodeFixture) {
@@ -59,7 +59,7 @@ async fn lost_connection_fails_trickling_stream(fixture: NodeFixture) {
     pair.assert_echo().await;
 }
 
-/// The whole reply fits into the buffers of the sockets.
+/// The whole reply fits in the socket buffers.
 async fn leave_waits_for_delayed_reply(fixture: NodeFixture) {
     const LEN: usize = 10_000;
     let (pair, mut link) = BlockableLink::start(&fixture, MessagingConfig::default()).await;
@@ -74,7 +74,8 @@ async fn leave_waits_for_delayed_reply(fixture: NodeFixture) {
     let request = client.request_with_timeout(Duration::MAX, &to, "gated", "");
     let leave = async {
         until(|| server.stats().calls == 1).await;
-        // The client begins the shutdown, so that only the reply is missing for its end.
+        // Start the shutdown from the client side, so that the reply is the only thing holding it
+        // up.
         let client_leaves = pair.client.leave(Duration::from_secs(60));
         let server_leaves = async {
             while send_request(&pair.server, "1", "none", "").await
@@ -111,7 +112,7 @@ async fn leave_waits_for_delayed_stream(fixture: NodeFixture) {
     assert_eq!(with_timeout(read_all(local)).await, (LEN, Ok(())));
 }
 
-/// Checks that the server leaves only after the blocked link is open again.
+/// Asserts that the server doesn't finish leaving until the link is unblocked.
 async fn assert_leave_waits(pair: &ConnectedNodes, link: &mut BlockableLink) {
     let early = timeout(DELAY, pair.server.leave(Duration::from_secs(60))).await;
     assert!(early.is_err(), "the node left with bytes in flight");
@@ -119,11 +120,11 @@ async fn assert_leave_waits(pair: &ConnectedNodes, link: &mut BlockableLink) {
     with_timeout(pair.server.stopped()).await;
 }
 
-/// The streams have more credit than the window of a QUIC connection. The test counts bytes, so it
-/// does not depend on the speed of the machine.
+/// The streams' combined credit exceeds a QUIC connection's window. The test counts bytes rather
+/// than time, so machine speed doesn't matter.
 async fn request_overtakes_streams_on_slow_link(fixture: NodeFixture) {
     const STREAMS: u64 = 80;
-    // Over TCP, a request also waits for one segment of each stream.
+    // Over TCP, a request also has to wait for one segment from each stream.
     let ahead_max = match fixture.transport {
         Transport::Quic => 1 << 20,
         _ => (1 << 20) + STREAMS * (64 << 10),
@@ -150,8 +151,8 @@ async fn request_overtakes_streams_on_slow_link(fixture: NodeFixture) {
         server.stats().bytes_in.to_be_bytes()
     });
     for _ in 0..3 {
-        // The streams go on while this thread is paused. Therefore the count begins after the
-        // request is queued, and the handler ends it.
+        // The streams keep flowing if this thread is descheduled, so only count from when the
+        // request is queued until its handler runs.
         let request = send_request(&pair.client, "2", "count", "");
         let (reply, before) = tokio::join!(biased; request, async { received() });
         let at_handler = u64::from_be_bytes(reply.unwrap()[..].try_into().unwrap());
@@ -160,10 +161,10 @@ async fn request_overtakes_streams_on_slow_link(fixture: NodeFixture) {
     }
 }
 
-/// The path of the message connection between two nodes.
+/// Lets a test block the messaging connection between two nodes.
 enum BlockableLink {
     Proxy(ImpairingProxy),
-    /// A rule cuts the protocol of the messages. Gossip uses the other one.
+    /// Blocks the IP protocol that carries messages, leaving the other one for gossip.
     Simulated {
         network: Testbed,
         protocol: IpProtocol,
@@ -223,16 +224,17 @@ impl BlockableLink {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum LinkState {
     Open,
-    /// About one packet passes in a millisecond.
+    /// Forwards about one packet per millisecond.
     Slow,
-    /// Datagrams are dropped, and the bytes of TCP wait.
+    /// Drops datagrams and holds back TCP data.
     Blocked,
 }
 
-/// The port from which the proxy forwards the message connection, and the state of that connection.
+/// Watches the proxy's source port for the messaging connection, along with that connection's
+/// state.
 type LinkStateReceiver = watch::Receiver<(u16, LinkState)>;
 
-/// Forwards TCP and QUIC to the server, which advertises the address of the proxy.
+/// A TCP and QUIC proxy in front of the server, which advertises the proxy's address.
 struct ImpairingProxy(watch::Sender<(u16, LinkState)>);
 
 const PROXY_IP: IpAddr = IpAddr::V4(Ipv4Addr::new(127, 0, 0, 4));
@@ -262,7 +264,7 @@ impl ImpairingProxy {
                 .unwrap();
             config.quic_port = Some(0);
             match phalanx::Node::start(config).await {
-                // The server of another test may have dialed from this port.
+                // Another test's server may be using this port for an outgoing connection.
                 Err(StartError::Bind(error)) if error.source.kind() == ErrorKind::AddrInUse => {}
                 started => {
                     tokio::spawn(forward_tcp(listener, bound, impairment.clone()));
@@ -272,7 +274,7 @@ impl ImpairingProxy {
         };
         if let Some(port) = server.quic_port() {
             let socket = UdpSocket::bind((PROXY_IP, port)).await.unwrap();
-            // This is the queue of the slow link.
+            // The receive buffer acts as the slow link's queue.
             SockRef::from(&socket)
                 .set_recv_buffer_size(100_000)
                 .unwrap();
@@ -290,7 +292,7 @@ impl ImpairingProxy {
     }
 }
 
-/// Delays a packet if its connection is slow. Returns `false` if the connection is blocked.
+/// Delays a packet if its connection is slow, and returns `false` if it's blocked.
 async fn passes(impairment: &LinkStateReceiver, port: u16) -> bool {
     let current = *impairment.borrow();
     if current == (port, LinkState::Slow) {
@@ -333,7 +335,7 @@ async fn copy(
     }
 }
 
-/// Forwards the datagrams of one client.
+/// Forwards datagrams for a single client.
 async fn forward_udp(inbound: UdpSocket, to: SocketAddr, impairment: LinkStateReceiver) {
     let outbound = UdpSocket::bind("127.0.0.1:0").await.unwrap();
     let port = outbound.local_addr().unwrap().port();

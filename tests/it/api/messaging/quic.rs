@@ -1,5 +1,5 @@
-//! QUIC between whole nodes. The tests check which nodes are accepted, and what happens to messages
-//! if QUIC does not work.
+//! Tests QUIC between nodes, including which peers are accepted and how messages fall back to TCP
+//! when QUIC is unavailable.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -39,11 +39,11 @@ node_tests!(Simulated, [quic]:
     dropped_session_finishes_no_stream,
 );
 node_tests!(Simulated, [plaintext]: quic_without_tls_fails_to_start);
-// Only Linux has loopback addresses besides 127.0.0.1 by default.
+// By default, only Linux has loopback addresses other than 127.0.0.1.
 #[cfg(target_os = "linux")]
 node_tests!(Simulated, [quic]: blocked_udp_falls_back_to_tcp);
 
-/// Returns the transports of a node's connections for messages.
+/// Returns the transport used by each of the node's messaging connections.
 fn message_transports(node: &Node) -> Vec<Transport> {
     node.connections()
         .into_iter()
@@ -66,7 +66,7 @@ async fn quic_carries_application_messages_but_not_membership(fixture: NodeFixtu
     }
 }
 
-/// Some members have no QUIC. They are reached over TCP, and reach others over TCP.
+/// A member without QUIC uses TCP in both directions.
 async fn peer_without_quic_falls_back_to_tcp(mut fixture: NodeFixture) {
     let one = fixture.start("1", None).await;
     fixture.transport = Transport::Tcp;
@@ -85,8 +85,8 @@ async fn peer_without_quic_falls_back_to_tcp(mut fixture: NodeFixture) {
     );
 }
 
-/// Starts member 2, which TCP connections reach, but no datagrams. On real sockets, it advertises
-/// the address of a proxy that forwards only TCP.
+/// Starts member 2 so that it's reachable over TCP but not UDP. On real sockets, it advertises a
+/// TCP-only proxy.
 async fn start_without_udp(fixture: &NodeFixture, contact: &Node) -> Node {
     let builder = || {
         fixture
@@ -108,7 +108,7 @@ async fn start_without_udp(fixture: &NodeFixture, contact: &Node) -> Node {
         let free = probe.local_addr().unwrap();
         drop(probe);
         match builder().bind(free).advertise(advertised).start().await {
-            // Neither this port nor the next one, which is for QUIC, is reserved.
+            // We haven't reserved this port or the QUIC port after it, so retry if either is taken.
             Err(StartError::Bind(error) | StartError::BindQuic(error))
                 if error.source.kind() == std::io::ErrorKind::AddrInUse => {}
             started => break (started.unwrap(), free),
@@ -125,7 +125,7 @@ async fn start_without_udp(fixture: &NodeFixture, contact: &Node) -> Node {
     node
 }
 
-/// UDP is blocked. The member advertises QUIC, but no datagram reaches it.
+/// The member advertises QUIC, but no datagrams reach it.
 async fn blocked_udp_falls_back_to_tcp(fixture: NodeFixture) {
     let one = fixture.start("1", None).await;
     fixture.issue("2");
@@ -133,7 +133,7 @@ async fn blocked_udp_falls_back_to_tcp(fixture: NodeFixture) {
     wait_converged(&[&one, &two]).await;
     assert!(two.quic_port().is_some());
     let _echo = [&one, &two].map(|node| node.messenger().handle("echo", echo));
-    // A hedged dial over TCP serves the first request. The first dial gives up QUIC later.
+    // A hedged TCP dial serves the first request, and the original dial gives up on QUIC later.
     assert_eq!(send_request(&one, "2", "echo", "x").await.unwrap(), "x");
     let has_both = || message_transports(&one) == [Transport::Tcp; 2];
     until(has_both).await;
@@ -145,7 +145,7 @@ async fn blocked_udp_falls_back_to_tcp(fixture: NodeFixture) {
     }
 }
 
-/// An unauthenticated peer cannot send messages, neither over QUIC nor over TCP.
+/// An unauthenticated peer can't send messages over QUIC any more than it can over TCP.
 async fn unauthenticated_quic_peer_cannot_send_requests(fixture: NodeFixture) {
     let (one, _two) = fixture.pair().await;
     let trust = self_signed_context(&fixture.ca_pem().unwrap());
@@ -182,7 +182,6 @@ async fn quic_without_tls_fails_to_start(mut fixture: NodeFixture) {
     assert!(error.to_string().contains("QUIC requires TLS"), "{error}");
 }
 
-/// If a port is taken, the node does not start, and the error names the port.
 async fn quic_port_in_use_fails_to_start(fixture: NodeFixture) {
     fixture.issue("1");
     let taken = fixture.runtime("1").bind(fixture.any_port("1")).unwrap();
@@ -193,7 +192,7 @@ async fn quic_port_in_use_fails_to_start(fixture: NodeFixture) {
     assert!(error.to_string().contains("UDP (QUIC)"), "{error}");
 }
 
-/// Returns the dialer's and the listener's end of a QUIC connection without nodes.
+/// Opens a bare QUIC connection and returns the dialer's and the listener's ends.
 async fn connect(fixture: &NodeFixture, stream_window: u32) -> (SecuredStream, SecuredStream) {
     fixture.issue("1");
     let files = fixture.files("1");
@@ -223,7 +222,7 @@ async fn connect(fixture: &NodeFixture, stream_window: u32) -> (SecuredStream, S
     tokio::join!(dial, accept)
 }
 
-/// The bytes that QUIC takes without a reader are those that it can have in flight.
+/// With nobody reading, QUIC accepts only as much data as it can have in flight.
 async fn quic_window_follows_stream_window(fixture: NodeFixture) {
     let (mut dialed, mut accepted) = connect(&fixture, 4 << 20).await;
     for end in [&dialed, &accepted] {
@@ -245,8 +244,8 @@ impl IncomingHandler for AcceptingHandler {
     }
 }
 
-/// In a node, the end of a dropped stream races with the ends of the first stream and of the
-/// connection. Here the test keeps both open, so the dropped stream always comes first.
+/// In a real node, dropping a byte stream races with closing the control stream and the connection.
+/// This test keeps both open so that the byte stream always goes first.
 async fn dropped_session_finishes_no_stream(fixture: NodeFixture) {
     let (mut dialed, accepted) = connect(&fixture, 1 << 20).await;
     let (near, far) = tokio::io::duplex(1024);

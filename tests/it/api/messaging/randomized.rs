@@ -1,7 +1,8 @@
-//! Random calls and streams between three nodes, one of which may stop meanwhile.
+//! Runs random calls and streams between three nodes, one of which may stop partway through, and
+//! checks the delivery guarantees.
 //!
-//! The seed determines the whole run on the simulated network. On real sockets, it determines the
-//! options and the operations, but not how threads interleave them.
+//! On the simulated network, the seed determines the entire run. On real sockets it fixes the
+//! options and operations, but not how threads interleave.
 
 use std::num::{NonZeroU32, NonZeroUsize};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -27,7 +28,7 @@ over_all_transports!(SimulatedOrThreads: random_operations_keep_delivery_guarant
 
 const OPERATIONS: usize = 80;
 const NODES: usize = 3;
-/// The node that may stop.
+/// The index of the node that may be stopped.
 const VICTIM: usize = 2;
 
 async fn random_operations_keep_delivery_guarantees(mut fixture: NodeFixture) {
@@ -43,7 +44,7 @@ async fn random_operations_keep_delivery_guarantees(mut fixture: NodeFixture) {
     ] {
         fixture.shares_certificate = !fixture.shares_certificate;
         run(&fixture, &mut rng, stop).await;
-        // Nodes that have stopped leave no task behind.
+        // Stopped nodes must not leave any tasks behind.
         until(|| metrics.num_alive_tasks() == tasks_of_network).await;
     }
 }
@@ -108,7 +109,7 @@ async fn run(fixture: &NodeFixture, rng: &mut Pcg64, stop: ShutdownMode) {
     }
     aborts.join_all().await;
     for operation in &operations {
-        // The only other references are in handlers.
+        // Wait for the handlers to drop their references.
         until(|| Arc::strong_count(operation) == 1).await;
         let may_be_idle = closes_early[operation.from] || closes_early[operation.to];
         operation.check(stop, may_be_idle);
@@ -121,7 +122,7 @@ fn options(rng: &mut Pcg64) -> MessagingConfig {
         stream_window: NonZeroU32::new(stream_window).unwrap(),
         streams_max: NonZeroU32::new(rng.random_range(1..12)).unwrap(),
         handlers_max: NonZeroUsize::new(rng.random_range(1..4)).unwrap(),
-        // Idle connections close and reopen during some runs.
+        // Make idle connections close and reopen in some runs.
         idle_timeout: [Duration::from_millis(20), TIMEOUT][rng.random_range(0..2)],
         request_timeout: TIMEOUT / 2,
         ..MessagingConfig::default()
@@ -144,14 +145,14 @@ enum CallKind {
     Stream,
 }
 
-/// The way in which a caller gives up.
+/// How a caller gives up on a call.
 #[derive(Clone, Copy, Debug)]
 enum CancelMode {
     Timeout(Duration),
     Drop(Duration),
 }
 
-/// A call or a stream, and what was observed of it. Each has its own subject.
+/// A call or stream with its own subject, and a record of what happened to it.
 #[derive(Debug)]
 struct RandomCall {
     number: usize,
@@ -160,12 +161,12 @@ struct RandomCall {
     to: usize,
     cancel: Option<CancelMode>,
     handler_delay: Duration,
-    /// The bytes to the handler, and those from it.
+    /// The data flowing to and from the handler.
     directions: [StreamFlow; 2],
     started: AtomicUsize,
     is_handled: AtomicBool,
     has_wrong_payload: AtomicBool,
-    /// The result of the call or of opening the stream. It is `None` if the future was dropped.
+    /// The result of making the call or opening the stream, or `None` if the future was dropped.
     result: Mutex<Option<Result<(), MessageError>>>,
 }
 
@@ -267,14 +268,15 @@ impl RandomCall {
         self.result.lock().unwrap().clone()
     }
 
-    /// Waits for the handler of a successful operation, unless its node has stopped.
+    /// If the operation succeeded, waits for its handler to run, unless the recipient has been
+    /// stopped.
     async fn wait_for_handler(&self, stop: ShutdownMode) {
         if self.result() == Some(Ok(())) && (stop == ShutdownMode::Never || self.to != VICTIM) {
             until(|| self.is_handled.load(Ordering::SeqCst)).await;
         }
     }
 
-    /// `may_be_idle` is true if one of the two nodes has a short idle timeout.
+    /// `may_be_idle` is true if either node has a short idle timeout.
     fn check(&self, stop: ShutdownMode, may_be_idle: bool) {
         let started = self.started.load(Ordering::SeqCst);
         assert!(started <= 1, "handled twice: {self:?}");
@@ -286,12 +288,13 @@ impl RandomCall {
             assert!(!is_not_sent || started == 0, "the handler ran: {self:?}");
         }
         let is_ok = result == Some(Ok(()));
-        // On a busy machine, each new connection can time out before its first call arrives.
+        // On a busy machine, every new connection may hit its idle timeout before the first call
+        // arrives.
         let closed = MessageError::closed(RefusalCode::ConnectionClosed, DeliveryStatus::NotSent);
         let has_used_all_retries = may_be_idle && result == Some(Err(closed));
         let may_fail = is_affected || self.cancel.is_some() || has_used_all_retries;
         assert!(is_ok || may_fail, "{self:?}");
-        // A graceful leave completes everything that has begun.
+        // A graceful leave completes everything that has already started.
         let must_complete = is_ok && (!is_affected || stop == ShutdownMode::Leave);
         if self.kind == CallKind::Stream {
             for direction in &self.directions {
@@ -316,15 +319,15 @@ enum WriterCloseMode {
     Drop,
 }
 
-/// The bytes in one direction, the behaviour of their writer and reader, and what these observed.
+/// One direction of a stream: its data, how its writer and reader behave, and what they observed.
 #[derive(Debug)]
 struct StreamFlow {
     len: usize,
-    /// The position of the first byte in [`pattern`].
+    /// Where the data starts in [`pattern`].
     offset: usize,
     chunk_len: usize,
     writer_end: WriterCloseMode,
-    /// The number of bytes after which the reader is dropped.
+    /// If set, the reader is dropped after this many bytes.
     read_len_max: Option<usize>,
     is_reader_slow: bool,
     is_finished: AtomicBool,
@@ -335,7 +338,7 @@ struct StreamFlow {
 
 const LEN_MAX: usize = 300_000;
 
-/// Returns random bytes, in which a missing or repeated piece shows.
+/// Returns fixed random bytes, so that missing or repeated data is easy to detect.
 fn pattern() -> &'static [u8] {
     static PATTERN: std::sync::LazyLock<Vec<u8>> = std::sync::LazyLock::new(|| {
         let mut bytes = vec![0; 2 * LEN_MAX];
@@ -412,7 +415,8 @@ impl StreamFlow {
         }
     }
 
-    /// Returns whether the reader got the right bytes, and a clean end only after all of them.
+    /// Returns `true` if the reader got the right bytes and never saw a clean end before the last
+    /// of them.
     fn is_sound(&self) -> bool {
         let is_whole = self.is_finished.load(Ordering::SeqCst)
             && self.read_len.load(Ordering::SeqCst) == self.len;
@@ -420,7 +424,7 @@ impl StreamFlow {
             && (is_whole || !self.has_clean_end.load(Ordering::SeqCst))
     }
 
-    /// Returns whether the reader got a clean end, unless one of the two ends gave up.
+    /// Returns `true` if the reader saw a clean end, or if either side gave up on purpose.
     fn is_complete(&self) -> bool {
         self.writer_end != WriterCloseMode::Finish
             || self.read_len_max.is_some()

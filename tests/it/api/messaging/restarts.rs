@@ -1,4 +1,4 @@
-//! Messages while nodes restart, move or renew their certificates, and while connections are idle.
+//! Tests messaging across restarts, address changes, certificate rotation and idle timeouts.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -23,7 +23,7 @@ over_all_transports!(
 );
 node_tests!(Simulated, [tls, quic]: credential_rotation_fails_no_request);
 
-/// A member restarts with a new generation at another address. The same messenger reaches it there.
+/// An existing messenger must follow a member that restarts with a new generation and address.
 async fn requests_reach_member_restarted_at_new_address(fixture: NodeFixture) {
     let (one, two) = fixture.pair().await;
     let echoes = two.messenger().handle("echo", echo);
@@ -49,8 +49,8 @@ async fn requests_reach_member_restarted_at_new_address(fixture: NodeFixture) {
     until(|| AdminHandle::new(&one).stats().messaging.connections == 0).await;
 }
 
-/// The node waits for a dead member to confirm that it leaves. A caller learns in the meantime
-/// which of the two nodes is gone.
+/// While the node waits for a dead member to acknowledge its leave, errors must make clear which of
+/// the two is gone.
 async fn leaving_node_fails_requests_with_node_stopped(fixture: NodeFixture) {
     let (one, two) = fixture.pair().await;
     let _port = abort_and_reserve_port(&two).await;
@@ -60,7 +60,8 @@ async fn leaving_node_fails_requests_with_node_stopped(fixture: NodeFixture) {
     let mut errors = Vec::new();
     while !leaves.is_finished() || errors.is_empty() {
         match messenger.request(&id("2"), "x", "").await.unwrap_err() {
-            // A request that precedes the leave fails with its dial, or with the member's death.
+            // A request made before the leave fails because the dial fails or the member is
+            // declared dead.
             MessageError::Unreachable { .. } => {}
             MessageError::NotAMember if one.live().get(&id("2")).is_none() => {}
             error => errors.push(error),
@@ -72,8 +73,8 @@ async fn leaving_node_fails_requests_with_node_stopped(fixture: NodeFixture) {
     }
 }
 
-/// Each node sends requests to the next one without a pause, while everything that trust depends on
-/// is replaced: first the certificates, then the CA.
+/// Each node sends a steady stream of requests to the next one while first the certificates and
+/// then the CA are replaced.
 async fn credential_rotation_fails_no_request(mut fixture: NodeFixture) {
     let nodes = fixture.trio().await;
     let _echo = nodes
@@ -124,7 +125,7 @@ async fn credential_rotation_fails_no_request(mut fixture: NodeFixture) {
     for caller in callers {
         with_timeout(caller).await.unwrap();
     }
-    // Connections with previous certificates are closed.
+    // Connections that used the old certificates get closed.
     until(|| AdminHandle::new(&nodes[0]).stats().messaging.connections <= 4).await;
     let _who = nodes[0]
         .messenger()
@@ -132,7 +133,7 @@ async fn credential_rotation_fails_no_request(mut fixture: NodeFixture) {
             let certificate = request.sender_certificate().copied();
             Ok::<_, phalanx::HandlerError>(certificate.map_or_else(Vec::new, Vec::from))
         });
-    // A connection with the previous certificate stays in use until its replacement is open.
+    // A connection with the old certificate stays in use until its replacement is open.
     let current = fixture.certificate("2").unwrap();
     with_timeout(async {
         while send_request(&nodes[1], "1", "who", "").await.unwrap()[..] != current {
@@ -142,8 +143,7 @@ async fn credential_rotation_fails_no_request(mut fixture: NodeFixture) {
     .await;
 }
 
-/// Returns the identity digest of each member, as each node knows it. The digest changes with the
-/// certificate.
+/// Returns every node's copy of each member's identity digest, which changes with the certificate.
 fn identity_digests(nodes: &[Node]) -> Vec<Option<phalanx_gossip::member::IdentityDigest>> {
     nodes
         .iter()
@@ -173,8 +173,7 @@ async fn idle_connection_closes_and_reopens_on_demand(fixture: NodeFixture) {
     assert_eq!(suspected, 0);
 }
 
-/// A messenger may exist longer than its node. It does not keep the node running, and its calls
-/// end.
+/// A messenger can outlive its node, in which case its calls fail instead of hanging.
 async fn messenger_does_not_keep_node_alive(fixture: NodeFixture) {
     let (one, two) = fixture.pair().await;
     let messenger = two.messenger();

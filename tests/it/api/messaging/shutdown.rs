@@ -1,7 +1,7 @@
-//! Calls and streams of a node that leaves, is aborted, or loses its runtime.
+//! Tests what happens to calls and streams when their node leaves, is aborted or loses its runtime.
 //!
-//! The test of truncated streams runs on the real clock, because it tests the order in which the
-//! threads of a runtime drop their tasks.
+//! The truncated-stream test runs in real time, since it depends on the order in which a runtime's
+//! threads drop their tasks.
 
 use std::num::NonZeroUsize;
 use std::sync::Arc;
@@ -29,7 +29,7 @@ over_all_transports!(
     leave_skips_queued_one_way_messages,
 );
 
-/// No heartbeat wakes a connection, so a test with these options fails if an event is missed.
+/// Effectively disables heartbeats, which would otherwise hide a missed wakeup.
 fn without_heartbeats() -> MessagingConfig {
     MessagingConfig {
         heartbeat_interval: HOUR,
@@ -39,11 +39,10 @@ fn without_heartbeats() -> MessagingConfig {
 }
 
 const HOUR: Duration = Duration::from_secs(3_600);
-/// This is longer than a leave that waits for nothing.
+/// Longer than a leave takes when it has nothing to wait for.
 const SLOW_HANDLER_TIME: Duration = Duration::from_millis(700);
 
-/// In each round, a node with open streams stops in one of three ways. Each seed stands for one
-/// round of each way.
+/// Each round stops a node with open streams in one of three ways, and each seed covers all three.
 async fn truncated_stream_never_ends_cleanly(fixture: NodeFixture) {
     const CONCURRENCY: usize = 12;
     let fixture = Arc::new(fixture);
@@ -91,7 +90,7 @@ async fn stop_writer(fixture: &NodeFixture, round: u64) {
         writers.push(local);
         readers.push(tokio::spawn(read_all(remote)));
     }
-    // The bytes and the end of this stream race with the stop.
+    // This stream's data and its end race with the shutdown.
     let (mut local, remote) = pair.stream().await;
     let finished = tokio::spawn(read_all(remote));
     local.write_bytes(vec![0; LEN].into()).await.unwrap();
@@ -112,7 +111,7 @@ async fn stop_writer(fixture: &NodeFixture, round: u64) {
     pair.server.abort().await;
 }
 
-/// A runtime that an asynchronous test can drop. Its tasks are then dropped in any order.
+/// A runtime that can be dropped from async code, which drops its tasks in no particular order.
 struct DroppableRuntime(Option<tokio::runtime::Runtime>);
 
 impl DroppableRuntime {
@@ -157,7 +156,7 @@ async fn leave_waits_for_running_request(fixture: NodeFixture) {
     assert_eq!(reply.unwrap().len(), 300_000);
 }
 
-/// The message arrives when the leave has found no running handler, and its handler outlives the
+/// The message arrives after the leave has found no handlers running, and its handler outlives the
 /// connection.
 async fn leave_waits_for_message_in_flight(fixture: NodeFixture) {
     let pair = ConnectedNodes::start(&fixture, without_heartbeats()).await;
@@ -174,7 +173,8 @@ async fn leave_waits_for_message_in_flight(fixture: NodeFixture) {
     assert!(is_handled.load(Ordering::SeqCst));
 }
 
-/// Both directions of the stream end, and with them the connection, before the handler reads.
+/// The stream finishes in both directions, closing the connection, before the handler reads from
+/// it.
 async fn leave_waits_for_stream_in_flight(fixture: NodeFixture) {
     let pair = ConnectedNodes::start(&fixture, without_heartbeats()).await;
     let (sender, mut received) = mpsc::unbounded_channel();
@@ -210,7 +210,7 @@ async fn expired_leave_fails_running_request(fixture: NodeFixture) {
     assert_eq!(reply.unwrap_err().delivery(), DeliveryStatus::Unknown);
 }
 
-/// The other end keeps its handle, like a server that waits for the next event to send.
+/// The peer keeps its end open, like a server waiting for the next event to send.
 async fn leave_skips_dropped_stream(fixture: NodeFixture) {
     let mut pair = ConnectedNodes::start(&fixture, without_heartbeats()).await;
     let (local, _remote) = pair.stream().await;
@@ -240,7 +240,7 @@ async fn leave_skips_cancelled_stream_open(fixture: NodeFixture) {
     with_timeout(pair.client.leave(HOUR)).await;
 }
 
-/// An accepted message does not need its sender any more.
+/// Once a message has been accepted, it no longer needs its sender.
 async fn leave_skips_queued_one_way_messages(fixture: NodeFixture) {
     let options = MessagingConfig {
         handlers_max: NonZeroUsize::MIN,

@@ -1,5 +1,5 @@
-//! Byte streams between members. They keep their order, work in both directions, and many can be
-//! open at once.
+//! Tests that byte streams between members are ordered and bidirectional, and that many can be open
+//! at once without blocking each other.
 
 use std::num::NonZeroU32;
 use std::time::Duration;
@@ -28,7 +28,7 @@ over_all_transports!(
     stopped_streams_block_no_new_stream,
 );
 
-/// Passes each opened stream to the test.
+/// Accepts streams on `subject` and hands them to the test.
 fn accept_streams(
     node: &Node,
     subject: &str,
@@ -102,7 +102,7 @@ async fn stream_reset_reaches_peer_with_code(fixture: NodeFixture) {
         }
     });
     assert_eq!(written.await, StreamError::Stopped(7));
-    // If a node dies, its streams end.
+    // A stream fails when its peer dies.
     let mut local = open(&one, "2", "log").await.unwrap();
     let remote = with_timeout(opened.recv()).await.unwrap();
     two.abort().await;
@@ -111,8 +111,7 @@ async fn stream_reset_reaches_peer_with_code(fixture: NodeFixture) {
     drop(remote);
 }
 
-/// QUIC drops the data that were sent on a stream if the stream is reset before the peer has read
-/// them.
+/// QUIC discards a stream's data if the stream is reset before the peer has read it.
 async fn dropped_stream_resets_remote_end(fixture: NodeFixture) {
     let options = MessagingConfig {
         streams_max: NonZeroU32::new(500).unwrap(),
@@ -130,7 +129,7 @@ async fn dropped_stream_resets_remote_end(fixture: NodeFixture) {
             Err(StreamError::Reset(0))
         );
     }
-    // QUIC allows more streams the more are open.
+    // QUIC's stream limit grows with the number of open streams.
     let mut pairs = Vec::new();
     for _ in 0..500 {
         let mut local = open(&one, "2", "log").await.unwrap();
@@ -144,8 +143,8 @@ async fn dropped_stream_resets_remote_end(fixture: NodeFixture) {
     until(|| AdminHandle::new(&two).stats().messaging.streams == 0).await;
 }
 
-/// Many windows of bytes go over one stream. On the same connection, another stream is full because
-/// its reader does not read, and a request still succeeds.
+/// One stream carries many windows' worth of data while another on the same connection is stalled
+/// by its reader. Requests must still get through too.
 async fn stalled_stream_does_not_block_others(fixture: NodeFixture) {
     const FILL_LEN: usize = 64 << 20;
     let len: usize = quick_or_full(4 << 20, 64 << 20);
@@ -171,7 +170,7 @@ async fn stalled_stream_does_not_block_others(fixture: NodeFixture) {
             sends.write_bytes(chunk.into()).await.unwrap();
         }
         sends.finish().unwrap();
-        // Both directions must have an end. Otherwise the stream would be reset.
+        // Finish both directions, or the stream would be reset.
         assert_eq!(sends.read_bytes().await.unwrap(), None);
     });
     let mut read = Vec::with_capacity(len);
@@ -193,7 +192,7 @@ async fn stalled_stream_does_not_block_others(fixture: NodeFixture) {
     assert_eq!(AdminHandle::new(&one).stats().messaging.connections, 1);
 }
 
-/// When the node begins to leave, the last bytes are still in flight.
+/// The last bytes are still in flight when the node starts to leave.
 async fn leaving_node_flushes_stream_to_slow_reader(fixture: NodeFixture) {
     const LEN: usize = 600 << 10;
     let (one, two) = fixture.pair().await;
@@ -239,7 +238,7 @@ async fn idle_writer_learns_of_stop(fixture: NodeFixture) {
     let mut pair = ConnectedNodes::start(&fixture, MessagingConfig::default()).await;
     let (mut local, remote) = pair.stream().await;
     drop(remote);
-    // The server forgets the stream when the client has responded to the stop.
+    // The server forgets the stream once the client has responded to the stop.
     let read = with_timeout(local.read_bytes()).await;
     assert_eq!(read, Err(StreamError::Reset(0)));
     until(|| pair.server.messenger().stats().streams == 0).await;
@@ -247,7 +246,7 @@ async fn idle_writer_learns_of_stop(fixture: NodeFixture) {
     assert_eq!(local.finish(), Err(StreamError::Stopped(0)));
 }
 
-/// These are more streams than QUIC allows in reserve. Their writers are kept.
+/// Opens more streams than QUIC has spare, and keeps their writers alive.
 async fn stopped_streams_block_no_new_stream(fixture: NodeFixture) {
     let mut pair = ConnectedNodes::start(&fixture, MessagingConfig::default()).await;
     let mut kept = Vec::new();

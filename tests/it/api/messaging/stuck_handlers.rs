@@ -1,5 +1,7 @@
-//! Some handlers do not finish. Their waiting requests delay no others, and are dropped when their
-//! callers time out. The test of a handler that blocks its thread needs the real clock.
+//! Tests that requests queued behind a stuck handler don't delay other requests, and are dropped
+//! when their callers time out.
+//!
+//! The test for a handler that blocks its thread runs in real time.
 
 use std::num::NonZeroUsize;
 use std::sync::Arc;
@@ -23,7 +25,7 @@ over_all_transports!(
 node_tests!(Simulated, [tls, quic]: members_sharing_certificate_do_not_block_each_other);
 over_all_transports!(Sockets: blocking_handler_is_logged_with_subject);
 
-/// These are more requests, and more bytes, than a member accepts from another one.
+/// Sends more requests, and more bytes, than a member will accept from a single peer.
 async fn stuck_handler_does_not_block_other_subjects(fixture: NodeFixture) {
     let (one, two) = fixture.pair().await;
     let _echo = two.messenger().handle("echo", echo);
@@ -47,7 +49,7 @@ async fn stuck_handler_does_not_block_other_subjects(fixture: NodeFixture) {
             assert_eq!(reply.await.unwrap().len(), len);
         });
     }
-    // These are the requests that are handled at a time, and some that wait at that node.
+    // Wait until the concurrency limit is reached and more requests are queued at the server.
     until(|| AdminHandle::new(&two).stats().messaging.calls > 256).await;
     for _ in 0..10 {
         assert_eq!(send_request(&one, "2", "echo", "x").await.unwrap(), "x");
@@ -58,8 +60,8 @@ async fn stuck_handler_does_not_block_other_subjects(fixture: NodeFixture) {
     }
 }
 
-/// The workers' certificate differs from the leader's. Each leaves a large request waiting for a
-/// stuck handler, which must not use up anything that the other workers need.
+/// The workers share a certificate that differs from the leader's. Each leaves a large request
+/// waiting on a stuck handler, which must not use up anything that the other workers need.
 async fn members_sharing_certificate_do_not_block_each_other(fixture: NodeFixture) {
     const WORKERS: usize = 8;
     let options = MessagingConfig {
@@ -125,7 +127,7 @@ async fn timed_out_requests_leave_handler_queue(fixture: NodeFixture) {
     while let Some(done) = with_timeout(requests.join_next()).await {
         done.unwrap();
     }
-    // Only the request that is being handled is left.
+    // Only the request being handled remains.
     until(|| AdminHandle::new(&two).stats().messaging.calls == 1).await;
     until(|| AdminHandle::new(&one).stats().messaging.calls == 1).await;
     first.abort();
@@ -137,7 +139,7 @@ async fn blocking_handler_is_logged_with_subject(fixture: NodeFixture) {
         .with_ansi(false)
         .with_writer(file.reopen().unwrap())
         .finish();
-    // The runtime of this test has only this thread.
+    // A thread-local subscriber is enough, since the test's runtime is single-threaded.
     let _default = tracing::subscriber::set_default(subscriber);
     let (one, two) = fixture.pair().await;
     let block = || std::thread::sleep(Duration::from_millis(1_050));

@@ -1,5 +1,5 @@
-//! Tests that Prometheus accepts the alerts and Grafana's queries, and that these use metrics that
-//! a live node has.
+//! Tests that Prometheus accepts our alert rules and Grafana queries, and that they only use
+//! metrics that a running node exports.
 
 use std::fmt::Write;
 use std::path::{Path, PathBuf};
@@ -47,7 +47,7 @@ fn alerts_and_panels_use_existing_metrics() {
                     .filter(|line| line.starts_with(&format!("{}{{", &selected[1])))
             };
             let matchers = matcher.captures_iter(&selected[2]);
-            // The scraper adds these two labels.
+            // These two labels are added by the scraper.
             for wanted in matchers.filter(|wanted| !["job", "instance"].contains(&&wanted[1])) {
                 for value in wanted[2].split('|') {
                     let pair = format!("{}=\"{value}\"", &wanted[1]);
@@ -96,7 +96,7 @@ fn alert_rules_pass_promtool_tests() {
     }
     promtool(&["check", "rules"], &file("prometheus/alerts.yml"));
     promtool(&["test", "rules"], &file("prometheus/alerts_test.yml"));
-    // Grafana replaces this variable before it sends a query.
+    // Substitute this variable as Grafana would before sending the query.
     let mut rules = "groups:\n  - name: panels\n    rules:\n".to_owned();
     for expression in panels() {
         let expression = expression.replace("$__rate_interval", "5m");
@@ -113,7 +113,8 @@ fn alert_rules_pass_promtool_tests() {
     promtool(&["check", "rules", "--lint=none"], &panels);
 }
 
-/// Returns the metrics of one of two nodes, after it has refused a plaintext broker.
+/// Starts a two-node cluster, has it refuse a plaintext broker, and returns the refusing node's
+/// metrics.
 fn scrape() -> String {
     let fixture = BrokerFixture::new(3);
     let security = fixture.certificates();
@@ -128,7 +129,7 @@ fn scrape() -> String {
     })
 }
 
-/// Returns the queries of the dashboard's panels.
+/// Returns the queries used by the Grafana panels.
 fn panels() -> Vec<String> {
     let dashboard: Value = serde_json::from_str(&read("grafana/phalanx.json")).unwrap();
     dashboard["panels"]

@@ -1,4 +1,4 @@
-//! Tests of the dashboard in a real browser.
+//! Tests the dashboard in a real browser, against running brokers.
 
 use crate::cli::daemon::log_flood::{INVALID_FRAME, send_and_close};
 use crate::cli::fixture::{
@@ -23,7 +23,7 @@ fn browser_dashboard_shows_joins_refusals_and_deaths() {
         let mut variables = fixture.variables(id, &security[id], &[0, 1, 2]);
         variables.extend([
             ("ZEEBE_BROKER_CLUSTER_CLUSTERSIZE", "3".to_owned()),
-            // A slow browser must be able to see the suspicion.
+            // Make the suspicion last long enough for a slow browser to see it.
             (
                 "ZEEBE_BROKER_CLUSTER_MEMBERSHIP_SUSPICIONFLOOR",
                 "30s".to_owned(),
@@ -57,7 +57,7 @@ fn browser_dashboard_shows_joins_refusals_and_deaths() {
             "29 days left",
         );
     }
-    // The page has only the view of broker 0. The check also needs the others to know each other.
+    // The page only shows broker 0's view, but the check needs all brokers to know each other.
     wait_for_view(&brokers.iter().collect::<Vec<_>>(), &alive(0..3));
     assert_connectivity_check(&page);
 
@@ -206,7 +206,7 @@ fn assert_no_external_requests(page: &BrowserPage, fixture: &BrokerFixture) {
     );
     let is_ours = |name: &&str| name.starts_with(&url(fixture)) || name.starts_with("data:");
     assert!(requested.iter().all(is_ours), "{requested:?}");
-    // A node that is not ready yet reports that with an HTTP status, which the browser takes for an
+    // A node that isn't ready yet responds with an HTTP error status, which the browser logs as an
     // error.
     let mut errors = page.console_errors();
     errors.retain(|error| !error.contains("/ready"));
@@ -252,7 +252,7 @@ fn browser_dashboard_keeps_token_in_session_storage() {
     assert_refusals_are_collapsed(&page, &fixture);
 }
 
-/// Each connection has another source port.
+/// The refusals must be collapsed even though each comes from a different source port.
 fn assert_refusals_are_collapsed(page: &BrowserPage, fixture: &BrokerFixture) {
     for _ in 0..30 {
         send_and_close(fixture.port(0), INVALID_FRAME);
@@ -264,8 +264,8 @@ fn assert_refusals_are_collapsed(page: &BrowserPage, fixture: &BrokerFixture) {
     page.wait_for("#timeline", "1 joined");
 }
 
-/// Waits for exactly these cells of one kind. The suspicion of a slow member hides a cell for a
-/// moment.
+/// Waits until the cells of `kind` match `expected`. A cell may briefly disappear while a slow
+/// member is suspected.
 fn wait_for_cells(page: &BrowserPage, kind: &str, expected: &[&str]) {
     wait_until(&format!("the cells are {expected:?}"), TIMEOUT, || {
         let seen = cells(page, kind);
@@ -277,7 +277,7 @@ fn wait_for_cells(page: &BrowserPage, kind: &str, expected: &[&str]) {
     });
 }
 
-/// Returns the ARIA labels of the cells of one kind, in order.
+/// Returns the ARIA labels for all cells of `kind`, in order.
 fn cells(page: &BrowserPage, kind: &str) -> Vec<String> {
     let script = format!(
         "return [...document.querySelectorAll('#matrix td.{kind}')].map((cell) => cell.getAttribute('aria-label'))"

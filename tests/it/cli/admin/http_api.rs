@@ -1,4 +1,4 @@
-//! The management port, and the commands that use it.
+//! Tests the management port's HTTP API, its access control and the commands that use it.
 
 use std::collections::BTreeSet;
 use std::io::{BufRead, BufReader, Write};
@@ -21,7 +21,7 @@ use crate::support::{now, wait_until};
 
 const TOKEN: &str = "8d6bff1b2c0e4a7f93";
 
-/// One cluster serves the whole test, because its start takes longer than all requests.
+/// These checks share one cluster, since starting it takes longer than all the requests combined.
 #[test]
 fn admin_commands_inspect_and_remove_members() {
     let fixture = BrokerFixture::new(3);
@@ -30,7 +30,7 @@ fn admin_commands_inspect_and_remove_members() {
     assert_metrics_pass_promtool(&fixture);
     assert_commands_show_cluster(&fixture);
 
-    // A live member cannot be forgotten, and the other id is unknown.
+    // Member 1 can't be forgotten because it's live, and member 9 doesn't exist.
     for (id, status) in [(1, "409"), (9, "404")] {
         let path = format!("/members/{id}/forget");
         let (head, body) = request(fixture.admin_port(0), "POST", &path).unwrap();
@@ -86,7 +86,7 @@ fn assert_metrics_pass_promtool(fixture: &BrokerFixture) {
         "phalanx_pairs_without_udp{reason=\"lost\"} 0\n",
         "key_exchange=\"X25519MLKEM768\"",
     ];
-    // A slow member is suspect for a moment.
+    // Retry, since a slow member may be briefly suspected.
     let (head, metrics) = wait_until("the metrics show the cluster", TIMEOUT, || {
         let (head, metrics) = request(fixture.admin_port(0), "GET", "/metrics")?;
         if let Some(line) = lines.into_iter().find(|line| !metrics.contains(*line)) {
@@ -152,7 +152,7 @@ fn event_stream_resumes_from_last_event_id() {
     brokers[1] = fixture.start(1, &security[1]);
     let next = stream.next();
 
-    // A client that connects again receives the events that it has missed, and no snapshot.
+    // A client that reconnects gets the events it missed instead of a snapshot.
     let mut resumed =
         EventStreamClient::open(fixture.admin_port(0), &format!("Last-Event-ID: {left}\r\n"));
     assert_eq!(resumed.next(), next);
@@ -308,7 +308,7 @@ fn admin_server_rejects_bad_token_host_and_origin() {
             "{method} {path} {headers}"
         );
     }
-    // Each path accepts exactly the methods in the OpenAPI document.
+    // Each path must accept exactly the methods listed in the OpenAPI document.
     let (_, document) = request_with(port, "GET", "/openapi.json", &bearer).unwrap();
     let document: Value = serde_json::from_str(&document).unwrap();
     for (path, operations) in document["paths"].as_object().unwrap() {
@@ -324,7 +324,7 @@ fn admin_server_rejects_bad_token_host_and_origin() {
         let described = operations.as_object().unwrap().keys();
         assert!(described.eq(allowed), "{path}: {head}");
     }
-    // The node records events from its start.
+    // The node has recorded every event since startup.
     let (_, events) = request_with(port, "GET", "/events/recent", &bearer).unwrap();
     let events: Value = serde_json::from_str(&events).unwrap();
     let first = &events["events"][0];
@@ -344,7 +344,7 @@ fn admin_server_rejects_bad_token_host_and_origin() {
     assert!(!log.contains(TOKEN), "{log}");
 }
 
-/// Starts two brokers that probe each other often.
+/// Starts two brokers with a short probe interval.
 fn start_probing_pair(fixture: &BrokerFixture) -> [BrokerProcess; 2] {
     let brokers = [0, 1].map(|id| {
         let mut variables = fixture.variables(id, &BrokerSecurity::Plain, &[0, 1]);
@@ -365,8 +365,8 @@ fn probes_continue_under_admin_api_load() {
     assert!(round_trip_under_load(fixture.admin_port(0), 4) > 0.0);
 }
 
-/// Measurements with and without the clients alternate, so that other work on this machine affects
-/// both. The test repeats them if the machine is too busy.
+/// Alternates measurements with and without load so that other activity on the machine affects both
+/// equally, and retries if the machine is too busy.
 #[test]
 #[ignore = "it compares real times, and needs a quiet machine"]
 fn admin_api_load_does_not_delay_probes() {
@@ -396,13 +396,13 @@ fn admin_api_load_does_not_delay_probes() {
     assert!((0..3).any(is_undisturbed));
 }
 
-/// The most by which these clients may multiply the time of a probe.
+/// The maximum factor by which the load may slow down a probe.
 const RATIO_MAX: f64 = 3.0;
-/// The time between two reads of one client.
+/// The delay between each client's scrapes.
 const SCRAPE_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Like [`mean_round_trip`], while a hundred clients are active. Half of them stream events, and
-/// the others read metrics, more often than any scraper.
+/// Like [`mean_round_trip`], but with 100 active clients. Half of them stream events, and the rest
+/// poll the metrics faster than any real scraper would.
 fn round_trip_under_load(port: u16, count: u32) -> f64 {
     let _streams: Vec<_> = (0..50).map(|_| EventStreamClient::open(port, "")).collect();
     let is_done = AtomicBool::new(false);
@@ -416,7 +416,7 @@ fn round_trip_under_load(port: u16, count: u32) -> f64 {
                 }
             });
         }
-        // The clients must also end if the measurement panics.
+        // Measure on another thread so that the clients still stop if it panics.
         let round_trip = scope.spawn(|| mean_round_trip(port, count)).join();
         is_done.store(true, Ordering::Relaxed);
         round_trip.unwrap()
@@ -428,9 +428,9 @@ fn median(values: &mut [f64]) -> f64 {
     values[values.len() / 2]
 }
 
-/// Returns the average time of the next `count` acks of a broker's probes, in seconds.
+/// Returns the mean round-trip time of a broker's next `count` probes, in seconds.
 fn mean_round_trip(port: u16, count: u32) -> f64 {
-    // The count and the sum belong together only if they are from the same response.
+    // Read the count and the sum from the same response so that they're consistent.
     let read = || {
         let (_, metrics) = request(port, "GET", "/metrics").unwrap();
         let value = |part| {
@@ -487,7 +487,7 @@ fn cli_writes_completions_and_man_pages() {
     }
 }
 
-/// A stream of events, which is read message by message.
+/// A minimal client for the server-sent event stream.
 struct EventStreamClient(BufReader<TcpStream>);
 
 impl EventStreamClient {
@@ -506,7 +506,7 @@ impl EventStreamClient {
         Self(reader)
     }
 
-    /// Returns the event, the id and the data of the next message.
+    /// Returns the next message's event name, id and data.
     fn next(&mut self) -> (String, String, Value) {
         let (mut event, mut id, mut data) = <(String, String, String)>::default();
         loop {
@@ -523,8 +523,8 @@ impl EventStreamClient {
     }
 }
 
-/// Creates a CA, and a certificate for `localhost`. Returns the files of the CA, of the certificate
-/// and of its key.
+/// Creates a CA and a certificate for `localhost`, returning the paths to the CA, the certificate
+/// and its key.
 pub(crate) fn certificate(directory: &Path, name: &str) -> (PathBuf, PathBuf, PathBuf) {
     let files = DevCertificates::new(now())
         .unwrap()
@@ -545,12 +545,12 @@ fn url(fixture: &BrokerFixture, id: usize) -> String {
     format!("http://127.0.0.1:{}", fixture.admin_port(id))
 }
 
-/// Runs a command against the management port of a broker.
+/// Runs a command against a broker's management port.
 fn run_admin(fixture: &BrokerFixture, id: usize, args: &[&str]) -> (Option<i32>, String, String) {
     run(phalanx(&[]).args(args).args(["--admin", &url(fixture, id)]))
 }
 
-/// Returns exit code, standard output and standard error.
+/// Returns the exit code, stdout and stderr.
 pub(crate) fn run(command: &mut Command) -> (Option<i32>, String, String) {
     let output = command.output().unwrap();
     let text = |bytes| String::from_utf8(bytes).unwrap();

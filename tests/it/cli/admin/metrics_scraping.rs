@@ -1,5 +1,5 @@
-//! Programs that read metrics. They use a certificate instead of the token, the paths of Zeebe, and
-//! the configuration in the documentation.
+//! Tests access for metrics scrapers: client certificates in place of the token, Zeebe's paths, and
+//! the Prometheus configuration from the book.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -23,11 +23,12 @@ enum Client {
     Anonymous,
 }
 
-/// A broker whose management port has a certificate, a token, and a CA for scrapers.
+/// A broker whose management port uses TLS and a token, and trusts a separate CA for scrapers.
 struct TlsAdminBroker {
     broker: BrokerProcess,
     fixture: BrokerFixture,
-    /// The CA of the server's certificate. `scraper` is the scraper's certificate and its key.
+    /// The CA that issued the server's certificate. `scraper` holds the scraper's certificate and
+    /// key.
     ca: PathBuf,
     scraper: (PathBuf, PathBuf),
 }
@@ -60,7 +61,7 @@ impl TlsAdminBroker {
         server
     }
 
-    /// Returns the HTTP status of the response, or `000` if there is no connection.
+    /// Returns the HTTP status, or `000` if the connection fails.
     fn status(&self, path: &str, client: Client) -> String {
         self.status_at(self.fixture.admin_port(0), path, client)
     }
@@ -103,8 +104,7 @@ fn scraper_certificate_grants_only_metrics() {
     for path in ["/metrics", "/ready"] {
         assert_eq!(needing.status(path, Client::Anonymous), "000", "{path}");
     }
-    // The CA of the cluster's nodes cannot sign certificates for scrapers, and neither can the CA
-    // of this server.
+    // Scraper certificates aren't accepted from the cluster's CA or from the server's own.
     let own = TlsAdminBroker {
         scraper: (
             needing.fixture.directory().join("management.pem"),
@@ -153,7 +153,7 @@ fn metrics_without_token_require_client_certificate() {
     assert_eq!(server.status("/members", Client::Anonymous), "200");
 }
 
-/// The rest of the management port stays on loopback, or is off.
+/// The rest of the management API stays on loopback or is disabled.
 #[test]
 fn metrics_port_serves_only_metrics_and_probes() {
     let fixture = BrokerFixture::new(1);
@@ -221,7 +221,7 @@ fn rejected_scraper_is_logged_with_remedy() {
             .filter(|line| line.contains("management port refused a request"))
             .collect();
         let count = |what: &str| lines.iter().filter(|line| line.contains(what)).count();
-        // Of three attempts, the third one is only counted.
+        // The third identical attempt is counted but not logged.
         let counts = [
             count("sent no certificate"),
             count("the client certificate"),
@@ -286,8 +286,8 @@ fn prometheus_scrapes_with_documented_config() {
     });
 }
 
-/// Two identity rules are active. The list shows the members whose certificates match only the
-/// older one.
+/// With two identity rules active, the list reveals which members' certificates only match the
+/// older rule.
 #[test]
 fn certificate_list_shows_matching_identity_rules() {
     let fixture = BrokerFixture::new(2);
@@ -329,7 +329,7 @@ fn certificate_list_shows_matching_identity_rules() {
         assert_eq!(certificate["sha256"].as_str().unwrap().len(), 64);
         assert!(certificate["days_left"].as_u64().unwrap() > 0);
     }
-    // A successful verification is a counter and an event.
+    // Successful verification shows up in both a counter and an event.
     let (_, metrics) = request(fixture.admin_port(0), "GET", "/metrics").unwrap();
     let secured = metrics
         .lines()

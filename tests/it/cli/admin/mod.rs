@@ -1,4 +1,4 @@
-//! Tests of the admin server: its HTTP API, its dashboard, and the metrics and alerts.
+//! Tests the admin server's HTTP API, dashboard, metrics and alerts.
 
 mod alerts;
 pub(super) mod dashboard;

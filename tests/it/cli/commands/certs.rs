@@ -1,7 +1,7 @@
-//! Tests of `phalanx certs`. Nodes must start with its files, and it must write no file if it
-//! cannot write all.
+//! Tests `phalanx certs`.
 //!
-//! openssl checks the results, where it is installed.
+//! Nodes must be able to start with the files it generates, and it must write either all of its
+//! files or none. If openssl is installed, it's used to cross-check the results.
 
 use std::fs;
 use std::path::Path;
@@ -27,7 +27,7 @@ fn certs(directory: &Path, args: &str) -> Output {
         .unwrap()
 }
 
-/// Runs a command that must succeed. Returns its output and its warnings.
+/// Runs a command that must succeed, and returns its output and warnings.
 fn assert_succeeds(directory: &Path, args: &str) -> (String, String) {
     let output = certs(directory, args);
     let [stdout, errors] =
@@ -36,7 +36,7 @@ fn assert_succeeds(directory: &Path, args: &str) -> (String, String) {
     (stdout, errors)
 }
 
-/// Runs a command that must fail with one error that has these words.
+/// Runs a command that must fail with a single error containing all of `words`.
 fn assert_fails(directory: &Path, args: &str, words: &[&str]) {
     let output = certs(directory, args);
     let errors = String::from_utf8(output.stderr).unwrap();
@@ -54,7 +54,7 @@ fn assert_fails(directory: &Path, args: &str, words: &[&str]) {
     }
 }
 
-/// Runs openssl and asserts that it succeeds. Returns `false` if it is not installed.
+/// Runs openssl and asserts that it succeeds. Returns `false` if it isn't installed.
 fn openssl(directory: &Path, args: &str) -> bool {
     if !require("openssl") {
         return false;
@@ -70,8 +70,8 @@ fn openssl(directory: &Path, args: &str) -> bool {
     true
 }
 
-/// One command creates files that work at once. A node that loads them warns that they are for
-/// development.
+/// A single command produces working files, and nodes that load them warn that they're only meant
+/// for development.
 #[test]
 fn dev_certificates_form_cluster() {
     let fixture = BrokerFixture::new(2);
@@ -93,8 +93,8 @@ fn dev_certificates_form_cluster() {
     }
 }
 
-/// The steps are a CA, certificates with settings, and the start. The third broker creates its
-/// private key itself.
+/// Creates a CA, issues certificates with matching config files, and starts the cluster. The third
+/// broker generates its own private key.
 #[test]
 fn generated_certificates_and_configs_form_cluster() {
     let fixture = BrokerFixture::new(3);
@@ -137,13 +137,13 @@ fn generated_certificates_and_configs_form_cluster() {
     let brokers: Vec<BrokerProcess> = settings.into_iter().enumerate().map(start).collect();
     wait_for_view(&brokers.iter().collect::<Vec<_>>(), &alive(0..3));
     for broker in &brokers {
-        // The log is written in order, so it then has all warnings of the start.
+        // The log is written in order, so any startup warnings will have appeared by then.
         let log = broker.process.wait_for_stderr("member joined");
         assert!(!log.contains("WARN"), "{log}");
     }
 }
 
-/// The broker accepts each file without a warning, and each binds certificates to member ids.
+/// Each file must pass without warnings and bind certificates to member ids.
 #[test]
 fn generated_configs_pass_config_check() {
     let dir = tempfile::tempdir().unwrap();
@@ -212,7 +212,7 @@ fn generated_configs_pass_config_check() {
     }
 }
 
-/// openssl accepts the certificates in both roles.
+/// The certificates must be valid for both client and server use.
 #[test]
 fn openssl_verifies_generated_certificates() {
     let dir = tempfile::tempdir().unwrap();
@@ -233,12 +233,12 @@ fn openssl_verifies_generated_certificates() {
         dir,
         &format!("verify -CAfile out/ca.pem {names} out/node0.pem"),
     );
-    // `openssl verify` has no option to check these two names.
+    // `openssl verify` has no option for checking these two names.
     let chain = certificates_from_pem(&fs::read(dir.join("out/node0.pem")).unwrap()).unwrap();
     let info = CertificateInfo::of(&chain[0]).unwrap();
     assert_eq!(info.subject, "CN=node-0");
     assert_eq!(info.uris, ["spiffe://example.org/0"]);
-    // This CA was created with the commands in Zeebe's documentation.
+    // Create a CA using the commands from Zeebe's documentation.
     openssl(
         dir,
         "req -new -newkey rsa:2048 -nodes -out ca.csr -keyout ca.key -subj /O=Company/CN=ca",
@@ -252,8 +252,7 @@ fn openssl_verifies_generated_certificates() {
     assert_succeeds(dir, "verify ours/node0.pem --key ours/node0.key");
 }
 
-/// The command prints the facts of a file and the result of its checks, and has the right exit
-/// code.
+/// The command prints a file's details and the verdict, and sets its exit code to match.
 #[test]
 fn certs_verify_prints_details_and_verdict() {
     let dir = tempfile::tempdir().unwrap();
@@ -386,8 +385,8 @@ zeebe.broker.network.security: {enabled: true, certificateChainPath: nodes/node0
     }
 }
 
-/// Nodes accept certificates of public CAs if these have the name of a contact point. Only the
-/// configuration has the contact points.
+/// A certificate from a public CA is accepted if it names a contact point, which the command can
+/// only learn from the configuration.
 #[test]
 fn public_certificate_must_match_contact_point() {
     if !require("openssl") {
@@ -440,7 +439,7 @@ fn public_certificate_must_match_contact_point() {
     }
 }
 
-/// Returns all files below a directory with their contents.
+/// Returns the path and contents of everything under `directory`.
 fn tree(directory: &Path) -> Vec<(String, Vec<u8>)> {
     let mut found = Vec::new();
     for entry in fs::read_dir(directory).unwrap() {
@@ -526,7 +525,7 @@ fn failed_certs_command_writes_no_files() {
     }
 }
 
-/// Users may paste the text of a key where its path belongs, and the error may end in a log.
+/// Users might paste a key where its path is expected, and the error could end up in a log.
 #[test]
 fn certs_error_never_echoes_private_key() {
     let key = KeyPair::generate().unwrap().serialize_pem();

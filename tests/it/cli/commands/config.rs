@@ -1,4 +1,4 @@
-//! Tests of `phalanx config` with the real binary, real files and a clean environment.
+//! Tests `phalanx config` using the real binary, real files and a clean environment.
 
 use std::fs;
 use std::net::TcpListener;
@@ -9,11 +9,10 @@ use serde_json::{Value, json};
 
 use crate::cli::fixture::message_count;
 
-/// A part of the warning about plaintext that nobody has chosen.
+/// Part of the warning for running without TLS by default rather than by choice.
 const PLAINTEXT: &str = "without TLS, so anyone who can reach it can join";
 
-/// Like `run`, but without the warning about plaintext, because every node with default settings
-/// gets it.
+/// Like `run`, but filters out the plaintext warning, which the default settings always trigger.
 fn phalanx(arguments: &[&str], variables: &[&str]) -> ConfigOutput {
     let output = run(arguments, variables);
     let lines = output.stderr.split_inclusive('\n');
@@ -21,8 +20,7 @@ fn phalanx(arguments: &[&str], variables: &[&str]) -> ConfigOutput {
     ConfigOutput { stderr, ..output }
 }
 
-/// Runs `phalanx config` with `arguments`. The environment has only `variables`, each written as
-/// `NAME=value`.
+/// Runs `phalanx config` with an environment containing only `variables`, given as `NAME=value`.
 fn run(arguments: &[&str], variables: &[&str]) -> ConfigOutput {
     let variables = variables
         .iter()
@@ -53,7 +51,7 @@ struct ConfigOutput {
 }
 
 impl ConfigOutput {
-    /// Returns the entries of `config show --format json` whose keys begin with `prefix`.
+    /// Returns the entries from `config show --format json` whose keys start with `prefix`.
     fn entries(&self, prefix: &str) -> Vec<Value> {
         assert_eq!(self.code, 0, "{self:?}");
         let all: Vec<Value> = serde_json::from_str(&self.stdout).unwrap();
@@ -61,7 +59,8 @@ impl ConfigOutput {
         all.into_iter().filter(has_prefix).collect()
     }
 
-    /// Expects one message on standard error. It must begin with `start` and have these words.
+    /// Asserts that stderr holds a single message, which begins with `start` and contains each of
+    /// `words`.
     fn expect_line(&self, code: i32, start: &str, words: &str) {
         assert_eq!(self.code, code, "{self:?}");
         assert_eq!(message_count(&self.stderr), 1, "{self:?}");
@@ -77,13 +76,13 @@ fn show(variables: &[&str]) -> ConfigOutput {
     phalanx(&["show", "--format", "json"], variables)
 }
 
-/// Like `show`, but with a file.
+/// Like `show`, but with a config file.
 fn show_file(file: &Path, variables: &[&str]) -> ConfigOutput {
     let file = file.to_str().unwrap();
     phalanx(&["show", "--format", "json", "--config", file], variables)
 }
 
-/// Creates a file with this content. It exists as long as the directory.
+/// Writes a config file, which is deleted when the returned directory is dropped.
 fn file(content: &str) -> (tempfile::TempDir, PathBuf) {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("phalanx.yaml");
@@ -120,7 +119,7 @@ fn defaults_need_no_file_or_environment() {
     }
 }
 
-/// The paths are set while TLS is off, which causes a warning.
+/// Setting the path while TLS is disabled triggers a warning.
 #[test]
 fn env_var_works_with_or_without_word_underscores() {
     for variable in [
@@ -168,8 +167,7 @@ fn env_var_replaces_whole_list() {
     assert_eq!(none.entries(CONTACTS), [expected]);
 }
 
-/// Each row has an error in the environment, and the words that must be in the only line on
-/// standard error.
+/// Each row gives an invalid variable and the words expected in the single error it causes.
 #[test]
 fn invalid_env_var_exits_with_2() {
     for (variable, words) in [
@@ -242,7 +240,7 @@ fn invalid_env_var_exits_with_2() {
     run.expect_line(2, "error: ", "Kubernetes enableServiceLinks: false");
 }
 
-/// Each row has an error in the file. The line on standard error must begin with its position.
+/// Each row gives an invalid file. The error must start with the position of the mistake.
 #[test]
 fn invalid_config_file_error_has_position() {
     for (yaml, at, words) in [
@@ -357,7 +355,7 @@ fn config_check_succeeds_despite_warnings() {
         "warning: ",
         "file / does not exist",
     );
-    // The check binds the address.
+    // The check actually binds the address, so IPv6 has to be available.
     let loopback = if TcpListener::bind("[::1]:0").is_ok() {
         "MANAGEMENT_SERVER_ADDRESS=::1"
     } else {
@@ -384,7 +382,8 @@ fn config_check_warns_of_unintended_plaintext() {
         empty.to_str().unwrap(),
     ];
     run(&arguments, &[]).expect_line(0, "warning: this node listens on 0.0.0.0", PLAINTEXT);
-    // A full check collects the warning from the node's startup code, which embedders run too.
+    // A full check gets this warning from the node's startup code, which embedding applications run
+    // too.
     run(&["check"], &[]).expect_line(0, "warning: this node listens on 0.0.0.0", PLAINTEXT);
     let decided = run(&arguments, &["ZEEBE_BROKER_NETWORK_SECURITY_ENABLED=false"]);
     assert_eq!((decided.code, decided.stderr.as_str()), (0, ""));
@@ -412,7 +411,7 @@ fn all_listed_env_vars_are_known() {
         .collect();
     let all: Vec<&str> = spelled.iter().map(String::as_str).collect();
     for section in ["broker", "gateway"] {
-        // Some settings reject the empty value, but none may be unknown.
+        // Some settings reject an empty value, but none should be reported as unknown.
         let run = phalanx(&["check", "--section", section], &all);
         assert!(run.stderr.contains("is empty"), "{run:?}");
         assert!(!run.stderr.contains("unknown"), "{run:?}");

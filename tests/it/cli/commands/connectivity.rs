@@ -1,5 +1,5 @@
-//! Tests of `phalanx doctor --admin` and `phalanx certs check`. These commands ask the members of a
-//! running cluster to test each other, and to test certificates that one of them will get.
+//! Tests `phalanx doctor --admin` and `phalanx certs check`, which ask a running cluster's members
+//! to test their connections to each other and to vet a certificate before it's deployed.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -14,10 +14,10 @@ use crate::cli::fixture::{
 use crate::support::{now, wait_until};
 use crate::tls::openssl_recipes::NodeCertFiles;
 
-/// This is longer than any of these tests takes, because no member may be declared dead.
+/// Longer than any of these tests, so that no member is declared dead.
 const FAILURE_TIMEOUT: (&str, &str) = ("ZEEBE_BROKER_CLUSTER_MEMBERSHIP_FAILURETIMEOUT", "5m");
 
-/// With this setting, a member can lose trust in another one at once.
+/// Makes a member stop trusting a removed CA immediately.
 const NO_TRUST_OVERLAP: (&str, &str) = ("ZEEBE_BROKER_NETWORK_SECURITY_TRUSTOVERLAP", "0s");
 
 fn start_cluster(fixture: &BrokerFixture, security: &[BrokerSecurity]) -> Vec<BrokerProcess> {
@@ -32,7 +32,7 @@ fn start_cluster(fixture: &BrokerFixture, security: &[BrokerSecurity]) -> Vec<Br
     brokers
 }
 
-/// Runs a command against broker 0. Returns its JSON output and its exit code.
+/// Runs a command against broker 0 and returns its JSON output and exit code.
 fn run_admin(fixture: &BrokerFixture, args: &[&str]) -> (Vec<Value>, Option<i32>) {
     let admin = format!("http://127.0.0.1:{}", fixture.admin_port(0));
     let output: Output = phalanx(&[])
@@ -48,7 +48,7 @@ fn run_admin(fixture: &BrokerFixture, args: &[&str]) -> (Vec<Value>, Option<i32>
     )
 }
 
-/// Returns the failures. Each has the member that refuses, the refused member, and the code.
+/// Returns each failure as the refusing member, the refused member and the code.
 fn failures(found: &[Value]) -> Vec<(&str, &str, &str)> {
     for one in found {
         let is_ok = one["ok"].as_bool().unwrap();
@@ -65,7 +65,7 @@ fn failures(found: &[Value]) -> Vec<(&str, &str, &str)> {
         .collect()
 }
 
-/// Returns the certificates after the first one in a chain file.
+/// Returns everything in a chain file except the leaf certificate.
 fn ca_certificates(pem: &str) -> String {
     let certificates = certificates_from_pem(pem.as_bytes()).unwrap();
     certificates_to_pem(&certificates[1..])
@@ -78,8 +78,10 @@ fn files(security: &BrokerSecurity) -> &NodeCertFiles {
     files
 }
 
-/// Replaces a broker's chain file, and waits until the broker uses it. Only the response shows
-/// that, because the broker logs the reload before its connections get the new certificates.
+/// Replaces a broker's chain file and waits for it to take effect.
+///
+/// This relies on the HTTP response, since the broker logs the reload before its connections have
+/// switched certificates.
 fn reload(fixture: &BrokerFixture, id: usize, chain: &Path, pem: &str) {
     fs::write(chain, pem).unwrap();
     let (head, body) = request(fixture.admin_port(id), "POST", "/certificates/reload").unwrap();
@@ -125,7 +127,7 @@ fn connectivity_check_passes_in_healthy_cluster() {
     }
 }
 
-/// There are two CAs. One member stops to trust the CA of another member.
+/// The cluster uses two CAs, and one member stops trusting another's.
 #[test]
 fn connectivity_check_finds_member_missing_ca() {
     let fixture = BrokerFixture::new(3);
@@ -157,7 +159,7 @@ fn connectivity_check_finds_member_missing_ca() {
     reload(&fixture, 2, &files(&security[2]).chain, &own[2]);
     let (found, exit) = run_admin(&fixture, &["doctor"]);
     assert_eq!(exit, Some(1));
-    // The two CAs have the same name.
+    // The code is `BadSignature` because both CAs have the same name.
     assert_eq!(failures(&found), [("2", "1", "BadSignature")], "{found:#?}");
 }
 
@@ -173,7 +175,7 @@ fn connectivity_check_times_out_on_paused_member() {
     assert_eq!(failures(&found), expected, "{found:#?}");
 }
 
-/// A new certificate is refused if its CA is not trusted yet. The other order works.
+/// A new certificate is rejected until its CA is trusted, and accepted afterwards.
 #[test]
 fn certs_check_rejects_certificate_of_untrusted_ca() {
     let fixture = BrokerFixture::new(3);
@@ -193,13 +195,13 @@ fn certs_check_rejects_certificate_of_untrusted_ca() {
 
     let (found, exit) = check(&certificate_chain);
     assert_eq!(exit, Some(1));
-    // The two CAs have the same name, like a CA and its successor.
+    // Both CAs have the same name, as a CA and its successor often do.
     let both_ways = [("1", "0"), ("2", "0"), ("0", "1"), ("0", "2")];
     let expected = both_ways.map(|(from, to)| (from, to, "BadSignature"));
     assert_eq!(failures(&found), expected, "{found:#?}");
 
-    // First all nodes trust the new CA. Then one gets the new certificate, and its file also has
-    // the previous CA.
+    // Have the other nodes trust the new CA first, then check a chain file that contains the new
+    // certificate and the old CA.
     let current_chain = |id: usize| fs::read_to_string(&files(&security[id]).chain).unwrap();
     let both: PathBuf = fixture.directory().join("both.pem");
     fs::write(&both, new.clone() + &ca_certificates(&current_chain(0))).unwrap();
@@ -223,8 +225,7 @@ fn certs_check_rejects_certificate_of_untrusted_ca() {
     }
 }
 
-/// The command finds a key that does not belong to the certificate without a request to other
-/// members.
+/// A key that doesn't match its certificate is caught without contacting any member.
 #[test]
 fn certs_check_rejects_mismatched_key_locally() {
     let fixture = BrokerFixture::new(2);

@@ -1,4 +1,4 @@
-//! Commands print no control characters of a malicious admin server.
+//! Tests that a malicious admin server can't make the CLI print control characters.
 
 use std::io::{self, BufRead, BufReader, Write};
 use std::net::{TcpListener, TcpStream};
@@ -19,7 +19,8 @@ const COMMANDS: [&str; 5] = [
     "metadata remove a",
 ];
 
-/// Starts a server that responds to each path with a status and a body. Returns its address.
+/// Starts a server that uses `handler` to map each path to a status and body, and returns its
+/// address.
 fn serve(handler: impl Fn(&str) -> (u16, String) + Send + 'static) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap().to_string();
@@ -36,14 +37,14 @@ fn serve(handler: impl Fn(&str) -> (u16, String) + Send + 'static) -> String {
     };
     thread::spawn(move || {
         for stream in listener.incoming().flatten() {
-            // A command may end before it has read the response.
+            // The command may exit without reading the response.
             let _ = respond(stream);
         }
     });
     address
 }
 
-/// Replaces the free texts of a real response with the payload.
+/// Replaces the free-text fields in a real response with the payload.
 fn inject(value: &mut Value) {
     match value {
         Value::Array(elements) => elements.iter_mut().for_each(inject),
@@ -133,7 +134,7 @@ fn cli_escapes_control_characters_in_errors() {
             assert_escaped(command, &run(command, &admin, format).stderr);
         }
     }
-    // The error of the JSON parser repeats an unknown word.
+    // The JSON parser's error quotes an unknown variant.
     let admin = serve(|_| {
         (
             200,

@@ -1,5 +1,7 @@
-//! Tests of `phalanx doctor` before a node joins. It must find the same errors as a real join, with
-//! the same codes, and change nothing in the cluster.
+//! Tests running `phalanx doctor` before a node joins.
+//!
+//! It must find the same problems as a real join and report the same codes, without changing
+//! anything in the cluster.
 
 use std::process::Output;
 
@@ -13,7 +15,6 @@ use crate::cli::fixture::{
 use crate::support::{now, wait_until};
 use crate::tls::openssl_recipes::NodeCertFiles;
 
-/// Runs `phalanx doctor` for broker `id`.
 fn doctor(variables: &[(&str, String)]) -> Output {
     let mut command = phalanx(variables);
     command
@@ -22,7 +23,7 @@ fn doctor(variables: &[(&str, String)]) -> Output {
         .unwrap()
 }
 
-/// Returns its findings, and whether its exit code is 0.
+/// Runs `doctor` and returns its findings and whether it succeeded.
 fn findings(variables: &[(&str, String)]) -> (Vec<Value>, bool) {
     let output = doctor(variables);
     let errors = String::from_utf8_lossy(&output.stderr).into_owned();
@@ -32,8 +33,8 @@ fn findings(variables: &[(&str, String)]) -> (Vec<Value>, bool) {
     (findings, status == Some(0))
 }
 
-/// Returns the only finding, which must be a failure: its code, its step, and whether this node
-/// found it.
+/// Expects a single, failed finding. Returns its code, its step, whether this node raised it, and
+/// the finding itself.
 fn only_failure(variables: &[(&str, String)]) -> (Value, Value, Value, Value) {
     let (found, is_good) = findings(variables);
     assert!(!is_good);
@@ -51,8 +52,8 @@ fn only_failure(variables: &[(&str, String)]) -> (Value, Value, Value, Value) {
 }
 
 fn pair(fixture: &BrokerFixture, security: &[BrokerSecurity]) -> [BrokerProcess; 2] {
-    // Brokers that join through each other can each found an origin and only agree on one at the
-    // next sync. With a single contact point, the origin in the findings is stable from the start.
+    // Brokers that join through each other may each create an origin and only agree on one at the
+    // next sync. A single contact point keeps the origin in the findings stable from the start.
     let cluster = [0, 1].map(|id| fixture.start_with(id, &security[id], &[0]));
     wait_for_view(&[&cluster[0], &cluster[1]], &alive(0..2));
     cluster
@@ -66,7 +67,7 @@ fn files(node: DevNodeFiles) -> BrokerSecurity {
     })
 }
 
-/// The findings also show how the connection would be secured.
+/// The findings also report how the connection would be secured.
 #[test]
 fn doctor_dry_run_leaves_cluster_unchanged() {
     let fixture = BrokerFixture::new(3);
@@ -98,18 +99,17 @@ fn doctor_dry_run_leaves_cluster_unchanged() {
     }
 }
 
-/// The expected result of a dry run.
 #[derive(Clone, Copy)]
 struct ExpectedDryRun {
     cause: &'static str,
     code: &'static str,
-    /// The step of the join that fails.
+    /// The join step that fails.
     step: &'static str,
-    /// True if the joining node refuses, and false if the cluster does.
+    /// True if the joining node refuses the cluster, and false if the cluster refuses the node.
     by_us: bool,
 }
 
-/// Each row has the name and the value of a variable, and the refusal that it causes.
+/// Each row gives a variable, its value and the refusal that it causes.
 const CASES: &[(&str, &str, ExpectedDryRun)] = &[
     (
         "ZEEBE_BROKER_CLUSTER_NODEID",
@@ -225,7 +225,6 @@ fn doctor_predicts_join_refusals() {
     }
 }
 
-/// The node has TLS, and the cluster uses plaintext.
 #[test]
 fn doctor_detects_plaintext_cluster_from_tls_node() {
     let fixture = BrokerFixture::new(3);
@@ -248,8 +247,7 @@ fn doctor_detects_plaintext_cluster_from_tls_node() {
     );
 }
 
-/// An error that would prevent the start of the node has the same text and exit code as at the
-/// start.
+/// An error that would stop the node from starting is reported with the same message and exit code.
 #[test]
 fn doctor_reports_same_certificate_error_as_startup() {
     let fixture = BrokerFixture::new(1);
@@ -269,7 +267,7 @@ fn doctor_reports_same_certificate_error_as_startup() {
     assert_eq!(found.status.code(), Some(3));
 }
 
-/// An operator can run the command on the host of a node that runs but cannot join, with that
+/// Operators should be able to run the command next to a node that is up but can't join, using that
 /// node's configuration.
 #[test]
 fn doctor_works_while_node_is_running() {
@@ -286,7 +284,7 @@ fn doctor_works_while_node_is_running() {
             );
         }
 
-        // No process listens at the address that this node advertises.
+        // Advertise an address that nothing is listening on.
         let mut variables = fixture.variables(2, &security[2], &[0, 2]);
         let port = "ZEEBE_BROKER_NETWORK_INTERNALAPI_ADVERTISEDPORT";
         variables.push((port, fixture.port(3).to_string()));
@@ -308,8 +306,7 @@ fn doctor_works_while_node_is_running() {
             assert_eq!(broker.states().unwrap(), alive(0..2), "no view has changed");
         }
 
-        // If another program has the port, the command reports the same error as the start of the
-        // node.
+        // If another program is using the port, report the same error as startup would.
         let mut variables = fixture.variables(2, &security[2], &[0]);
         let port = "ZEEBE_BROKER_NETWORK_INTERNALAPI_PORT";
         variables.push((port, fixture.port(0).to_string()));
@@ -320,7 +317,7 @@ fn doctor_works_while_node_is_running() {
     }
 }
 
-/// This is only a note, since such clusters work.
+/// This is only a note, since sharing a key works fine.
 #[test]
 fn doctor_notes_shared_keys() {
     let fixture = BrokerFixture::new(2);

@@ -1,4 +1,5 @@
-//! Flags for settings, aliases, and commands that read the same settings as a node.
+//! Tests command-line flags for settings, command aliases, and the commands that read the same
+//! settings as a node.
 
 use std::fs;
 
@@ -176,7 +177,7 @@ fn empty_flag_does_not_select_default() {
         let (code, _, err) = run(phalanx(&[]).args(["config", "show", flag]));
         assert_eq!(code, Some(2), "{flag}: {err}");
     }
-    // The first node has no contact point, and `::` has no port.
+    // These are still valid: the first node has no contact point, and `::` needs no port.
     let (code, _, err) = run(phalanx(&[]).args(["config", "show", "--join=", "--bind=::"]));
     assert_eq!(code, Some(0), "{err}");
 }

@@ -1,4 +1,4 @@
-//! Tests of `phalanx local` and `phalanx members`.
+//! Tests `phalanx local` and `phalanx members`.
 
 use std::io::{BufRead, BufReader};
 use std::net::TcpListener;
@@ -31,7 +31,7 @@ fn local_check_reports_join_and_leave_times() {
         assert!(text.lines().all(fits), "{text}");
         let figures = text.lines().last().unwrap();
         let [formed, left] = seconds(figures);
-        // Both figures are parts of the run, and each is rounded to a tenth of a second.
+        // Both times fall within the run, but each is rounded to a tenth of a second.
         assert!(formed + left <= took + 0.2, "{figures}");
         let directory = log_directory(&text);
         assert_eq!(directory.exists(), options.contains(&"--keep"), "{text}");
@@ -42,8 +42,8 @@ fn local_check_reports_join_and_leave_times() {
             let log = std::fs::read_to_string(log).unwrap();
             assert!(log.contains("left the cluster"), "{log}");
             assert!(!log.contains("did not close in time"), "{log}");
-            // Before that, nodes may warn that they are alone, and that their certificates are for
-            // development.
+            // Before the last join, nodes may warn about being alone or using development
+            // certificates.
             let (_, end) = log.rsplit_once("member joined").unwrap();
             assert!(!end.contains(" WARN "), "{end}");
         }
@@ -88,13 +88,13 @@ fn local_rejects_invalid_variable_before_starting_nodes() {
     assert_eq!(errors.matches(variables[0].0).count(), 1, "{errors}");
 }
 
-/// Returns the directory of the logs that this output names.
+/// Extracts the log directory from the command's output.
 fn log_directory(text: &str) -> &Path {
     let line = text.lines().find_map(|line| line.strip_prefix("Logs: "));
     Path::new(line.unwrap())
 }
 
-/// Returns the log of each node in the table of this output.
+/// Returns the log path for each node listed in the command's output.
 fn logs(text: &str) -> impl Iterator<Item = PathBuf> {
     let nodes = text.matches("http://").count();
     assert!(nodes > 1, "{text}");
@@ -114,7 +114,7 @@ fn seconds(figures: &str) -> [f64; 2] {
 #[test]
 fn local_cluster_reports_node_startup_failure() {
     let base = *free_ports(16).start();
-    // Another program has the port of node 1.
+    // Occupy node 1's port.
     let _taken = TcpListener::bind(("127.0.0.1", base + 10)).unwrap();
     let mut command = phalanx(&[]);
     command.args(["local", "--check", "--nodes", "2", "--base-port"]);
@@ -183,7 +183,7 @@ fn commands_exit_when_stdout_is_closed() {
         assert_eq!(status.code(), Some(0));
     };
     let (local, reader, _) = first_line(&["local", "--nodes", "2", "--base-port", &base_port]);
-    // The cluster is idle when both nodes see each other.
+    // The cluster goes quiet once both nodes see each other.
     let admin = format!("127.0.0.1:{}", base + 5);
     let mut members = phalanx(&[]);
     members.args(["members", "--admin", &admin, "--until", "0=alive,1=alive"]);
@@ -208,7 +208,7 @@ fn interrupted_local_check_leaves_gracefully() {
         let has_converged = text.contains("1     alive   alive");
         if has_converged { Ok(text) } else { Err(text) }
     });
-    // It is measuring, or its nodes are already leaving.
+    // By now the command is either still measuring or already stopping its nodes.
     check.signal("INT");
     let code = check.wait(TIMEOUT).code();
     assert!(matches!(code, Some(0 | 130)), "{code:?}");
@@ -237,7 +237,7 @@ fn members_command_waits_for_expected_states() {
         "{text}"
     );
 
-    // The command also waits for the node to respond.
+    // The command also waits for the node to come up.
     let mut command = members(&["--until", "0=alive,1=alive"]);
     let mut waits = ChildProcess::spawn("waits", &mut command, fixture.directory());
     let brokers = fixture.start_cluster(&fixture.certificates());
@@ -245,7 +245,7 @@ fn members_command_waits_for_expected_states() {
     let stdout = String::from_utf8(waits.stdout()).unwrap();
     assert_eq!(stdout.lines().count(), 5, "{stdout}");
     assert!(stdout.starts_with("zeebe-cluster, formed 20"), "{stdout}");
-    // The command waits only for a moment until the voters have responded.
+    // Retry, since the command only waits briefly for the voters to respond.
     wait_until("it shows the quorum", TIMEOUT, || {
         let (_, out, _) = run(&mut members(&[]));
         out.contains(" of 2 voters responding\n")
@@ -276,7 +276,7 @@ fn members_command_waits_for_expected_states() {
     brokers[1].signal("TERM");
     let (code, _, _) = run(&mut members(&["--until", "1=left,2=unknown"]));
     assert_eq!(code, Some(0));
-    // The error has the state only if the node has responded within the second.
+    // Retry, since the error only includes the state if the node responds within a second.
     wait_until("the error has the state", TIMEOUT, || {
         let (code, out, err) = run(&mut members(&["--until", "1=alive", "--within", "1"]));
         assert_eq!((code, out.contains("left")), (Some(1), true), "{out}");

@@ -1,4 +1,4 @@
-//! Tests of `phalanx metadata`.
+//! Tests setting and reading metadata with `phalanx metadata`.
 
 use std::io::Write;
 use std::process::Stdio;
@@ -8,7 +8,7 @@ use serde_json::Value;
 use crate::cli::fixture::{BrokerFixture, TIMEOUT, phalanx, request_with};
 use crate::support::wait_until;
 
-/// Runs a command against broker 0. Returns the exit code, standard output and standard error.
+/// Runs a command against broker 0 and returns its exit code, stdout and stderr.
 fn run_admin(fixture: &BrokerFixture, args: &[&str]) -> (Option<i32>, String, String) {
     let admin = format!("127.0.0.1:{}", fixture.admin_port(0));
     let output = phalanx(&[])
@@ -31,7 +31,8 @@ fn metadata_set_by_cli_reaches_other_members() {
     let (code, out, err) = run_admin(&fixture, &["metadata", "set", "zone/a b", "Zürich"]);
     assert_eq!(code, Some(0), "{err}");
     assert!(out.contains("zone/a b  Zürich"), "{out}");
-    // The next line break belongs to the value, because the headers have ended.
+    // The headers end early here, so the CRLF that `request_with` appends becomes part of the
+    // value.
     let body = "Content-Length: 4\r\n\r\n\u{1}\u{2}";
     let (head, _) = request_with(fixture.admin_port(0), "PUT", "/metadata/blob", body).unwrap();
     assert!(head.starts_with("HTTP/1.0 200"), "{head}");
@@ -66,7 +67,7 @@ fn metadata_set_by_cli_reaches_other_members() {
     assert_eq!(code, Some(1));
     assert!(err.contains("1 to 128 bytes, got 129"), "{err}");
 
-    // Options may come before the command, and a value may come from another program.
+    // Options can come before the subcommand, and the value can be piped in.
     let admin = format!("127.0.0.1:{}", fixture.admin_port(0));
     for (len, exit, words) in [(3, 0, "AP8A (Base64)"), (65_537, 1, "at most 65536 bytes")] {
         let mut command = phalanx(&[]);

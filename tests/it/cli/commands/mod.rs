@@ -1,4 +1,4 @@
-//! Tests of the subcommands of `phalanx`.
+//! Tests for the `phalanx` subcommands.
 
 mod certs;
 pub(crate) mod config;
@@ -12,7 +12,7 @@ mod simulate;
 mod simulate_report;
 mod status;
 mod suggested_commands;
-// It needs `script` of util-linux.
+// Requires `script` from util-linux.
 #[cfg(target_os = "linux")]
 mod terminal;
 mod usability;

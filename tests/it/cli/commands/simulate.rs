@@ -1,4 +1,5 @@
-//! Tests of the shipped scenarios, and of `phalanx simulate` with the real binary and real files.
+//! Tests `phalanx simulate` using the real binary and real files, and validates the bundled
+//! scenarios.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -10,7 +11,7 @@ use phalanx_test_support::repository;
 use serde_json::Value;
 use tempfile::TempDir;
 
-/// A scenario with the name `planted` whose expectation cannot come true.
+/// A scenario named `planted` whose expectation can never be met.
 const FAILING_SCENARIO: &str = "\
 version: 1
 name: planted
@@ -32,7 +33,7 @@ struct SimulateOutput {
     stderr: String,
 }
 
-/// Runs `phalanx simulate` with these arguments in `dir`.
+/// Runs `phalanx simulate` in `dir`.
 fn simulate(dir: &Path, arguments: &[&str]) -> SimulateOutput {
     let output = Command::new(env!("CARGO_BIN_EXE_phalanx"))
         .arg("simulate")

@@ -1,4 +1,4 @@
-//! Tests of the HTML report of `phalanx simulate` in a real browser.
+//! Tests the HTML report from `phalanx simulate` in a real browser.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -10,7 +10,7 @@ use tempfile::TempDir;
 
 use crate::support::browser::HeadlessBrowser;
 
-/// Runs five nodes for 60 s. Two are cut off from 5 s to 35 s, and one crashes at 45 s.
+/// Runs five nodes for 60 s. Two are partitioned off from 5 s to 35 s, and one crashes at 45 s.
 fn partitioned_run() -> Network {
     let options = NetworkOptions {
         detail: TranscriptDetail::Packets,
@@ -82,11 +82,11 @@ fn browser_renders_simulation_report_timeline() {
 
     let picture = browser.screenshot(&file, 900);
     assert!(picture.starts_with(b"\x89PNG"));
-    // The screenshot of an empty page with this size has about 6 kB.
+    // A blank page of this size would only be about 6 kB.
     assert!(picture.len() > 20_000, "{} bytes", picture.len());
 }
 
-/// A scenario with three nodes that expects the third one to be dead, although it has no fault.
+/// A three-node scenario that expects n3 to die even though nothing happens to it.
 const FAILING_SCENARIO: &str = "\
 version: 1
 name: disappointed

@@ -1,4 +1,4 @@
-//! Tests of `phalanx status`, and of the filters of `phalanx members`.
+//! Tests `phalanx status` and the filters for `phalanx members`.
 
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ use crate::cli::fixture::{
 use crate::support::{now, wait_until};
 use crate::tls::openssl_recipes::NodeCertFiles;
 
-/// Runs a command against a broker. Returns its exit code and its standard output.
+/// Runs a command against a broker and returns its exit code and stdout.
 fn ask(fixture: &BrokerFixture, id: usize, line: &str) -> (Option<i32>, String) {
     let admin = format!("127.0.0.1:{}", fixture.admin_port(id));
     let (code, out, err) = run(phalanx(&[("PHALANX_ADMIN", admin)]).args(line.split(' ')));

@@ -1,4 +1,5 @@
-//! Tests that every `phalanx` command in an error, a warning or a refusal exists, with its options.
+//! Tests that every `phalanx` command and option suggested in an error, warning or refusal really
+//! exists.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -22,7 +23,7 @@ fn commands_suggested_in_messages_exist() {
     }
 }
 
-/// Adds the commands between backticks in the texts of the source code.
+/// Collects the backticked commands from the source code under `directory`, ignoring comments.
 fn collect(directory: &Path, commands: &mut BTreeSet<String>) {
     let line_end = Regex::new(r"\\\n\s*").unwrap();
     let command = Regex::new("`(phalanx [^`]+)`").unwrap();

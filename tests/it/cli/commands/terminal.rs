@@ -1,4 +1,4 @@
-//! Output that appears only in a terminal. The test uses `script` (util-linux) as a terminal.
+//! Tests output that only appears on a terminal, using `script` from util-linux to provide one.
 
 use std::process::{Command, Stdio};
 
@@ -11,7 +11,7 @@ use crate::support::wait_until;
 
 const RED: &str = "\x1b[1;31m 1 ";
 
-/// Returns everything that a terminal shows of a command, including standard error.
+/// Runs a command in a terminal and returns everything it displays, including stderr.
 fn run_in_terminal(args: &str, variables: &[(&str, String)]) -> String {
     let binary = phalanx(variables);
     let mut command = Command::new("script");
@@ -51,7 +51,7 @@ fn terminal_output_has_color_and_progress() {
         text.contains("dead") && !text.contains("\x1b[1;31m"),
         "{text:?}"
     );
-    // The line appears only if the node has responded within the second.
+    // Retry, since the line only appears if the node responds within a second.
     wait_until("it shows the progress", TIMEOUT, || {
         let text = run_in_terminal("members --until 1=alive --within 1", &plain);
         let is_shown = text.contains("waiting: member 1 is dead, not alive …");

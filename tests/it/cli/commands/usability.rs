@@ -1,4 +1,4 @@
-//! The usability of the client commands: addresses, usage errors, and output for scripts.
+//! Tests how the client commands handle addresses, usage errors and machine-readable output.
 
 use std::fs;
 
@@ -29,7 +29,7 @@ fn admin_address_comes_from_flag_or_env() {
         assert!(out.contains("this node"), "{out}");
     }
 
-    // The node is reachable, but it refuses the command.
+    // The node is reachable but rejects the command.
     let (code, _, err) = run(phalanx(&by_variable).args(["forget", "0"]));
     assert_eq!(code, Some(1));
     assert!(
@@ -75,7 +75,7 @@ fn ready_command_fails_until_node_joins() {
         (Some(0), out, _) if out == "ready\n" => Ok(()),
         other => Err(format!("{other:?}")),
     });
-    // This node runs, but it cannot join, because its advertised address does not reach it.
+    // This node is running but can't join, since it isn't reachable at its advertised address.
     let mut variables = fixture.variables(1, &BrokerSecurity::Plain, &[0]);
     variables.push((
         "ZEEBE_BROKER_NETWORK_INTERNALAPI_ADVERTISEDPORT",

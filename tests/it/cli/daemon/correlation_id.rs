@@ -1,5 +1,7 @@
-//! A refused connection has the same correlation id at both ends. It is in both logs, in the
-//! refusals and events of the refusing node, and in the last line of the refused one.
+//! Tests that both ends of a refused connection report the same correlation id.
+//!
+//! The id must appear in both logs, in the refusing node's refusals and events, and in the refused
+//! node's final log line.
 
 use std::collections::BTreeSet;
 
@@ -10,8 +12,7 @@ use crate::cli::fixture::{BrokerFixture, BrokerProcess, BrokerSecurity, TIMEOUT}
 use crate::support::{now, wait_until};
 use crate::tls::openssl_recipes::NodeCertFiles;
 
-/// The codes that end a connection during the TLS handshake or before it. Such a connection has no
-/// span.
+/// Codes that close a connection before the TLS handshake completes, so it never gets a span.
 const HANDSHAKE_CODES: [&str; 3] = ["BadSignature", "IdentityMismatch", "SecurityMismatch"];
 
 const CLIENT_AUTH: &str = "ZEEBE_BROKER_NETWORK_SECURITY_CLIENTAUTH";
@@ -29,16 +30,16 @@ enum MemberTlsMode {
 enum JoinerTlsMode {
     Plain,
     Tls,
-    /// The joiner has a certificate of another CA, and trusts only that CA.
+    /// The joiner's certificate comes from a different CA, which is the only one it trusts.
     OtherCa,
-    /// The joiner has a certificate of another CA, and also trusts the cluster's CA.
+    /// The joiner's certificate comes from a different CA, but it also trusts the cluster's.
     OtherCaTrustingCluster,
 }
 
 struct RefusalCase {
     member: MemberTlsMode,
     joiner: JoinerTlsMode,
-    /// An environment variable of the joiner that causes the refusal.
+    /// An environment variable to set on the joiner to cause the refusal.
     variable: Option<(&'static str, &'static str)>,
     code: &'static str,
 }
@@ -152,7 +153,7 @@ fn refusal_has_same_correlation_id_at_both_ends() {
             &[token, (CLUSTER_ID, "one")][..],
         ),
         (MemberTlsMode::Tls, &tls[0], &[token]),
-        // In this row, the member does not trust the joiner's certificate.
+        // In this case, the member doesn't trust the joiner's certificate.
         (
             MemberTlsMode::MutualTls,
             &tls[0],
@@ -165,9 +166,10 @@ fn refusal_has_same_correlation_id_at_both_ends() {
                 variables.retain(|(known, _)| *known != name);
                 variables.push((name, value.replace("UNUSED_PORT", &unused_port)));
             }
-            // An empty value in a row stands for removing the variable.
+            // An empty value means that the variable should be unset.
             variables.retain(|(_, value)| !value.is_empty());
-            // The last line of a node that gives up is in no span, but its debug lines are.
+            // Enable debug logging, since a refused node's final line is outside any span but its
+            // debug lines aren't.
             let with_spans =
                 "info,phalanx_node::driver::log_spans=debug,phalanx_node::telemetry=debug";
             variables.push(("PHALANX_LOG", with_spans.to_owned()));
@@ -187,7 +189,7 @@ fn refusal_has_same_correlation_id_at_both_ends() {
     }
 }
 
-/// Returns `one`, but it also trusts the CA of `other`.
+/// Returns a copy of `one` that also trusts the CA of `other`.
 fn trusting(
     fixture: &BrokerFixture,
     one: &BrokerSecurity,
@@ -205,8 +207,7 @@ fn trusting(
     })
 }
 
-/// Waits until both ends have refused with this code, and checks that both log the same correlation
-/// id.
+/// Waits for both ends to log a refusal with `code`, and checks that their correlation ids match.
 fn expect_same_correlation_id(member: &BrokerProcess, joiner: BrokerProcess, code: &str) {
     let found = wait_until(&format!("both log {code}"), TIMEOUT, || {
         let member_side = correlation_ids(member, member_code(code));
@@ -232,8 +233,8 @@ fn expect_same_correlation_id(member: &BrokerProcess, joiner: BrokerProcess, cod
     expect_final_log_line(joiner, member, code);
 }
 
-/// Returns the member's code for a refusal that the joiner logs as `code`. TLS has no alert for a
-/// mismatched identity.
+/// Maps the code that the joiner logs to the one that the member sees. They can differ because TLS
+/// has no alert for an identity mismatch.
 fn member_code(code: &str) -> &str {
     match code {
         "IdentityMismatch" => "CertificateRejected",
@@ -241,7 +242,7 @@ fn member_code(code: &str) -> &str {
     }
 }
 
-/// Returns the logged correlation ids of the connections that were refused with `code`.
+/// Returns the correlation ids logged for connections refused with `code`.
 fn correlation_ids(broker: &BrokerProcess, code: &str) -> BTreeSet<String> {
     lines(broker)
         .iter()
@@ -250,7 +251,7 @@ fn correlation_ids(broker: &BrokerProcess, code: &str) -> BTreeSet<String> {
         .collect()
 }
 
-/// Returns the lines of the log, except a last line that is not complete.
+/// Parses the JSON log, ignoring an incomplete last line.
 fn lines(broker: &BrokerProcess) -> Vec<Value> {
     let log = broker.process.stderr();
     let whole = log.rsplit_once('\n').map_or("", |(whole, _)| whole);
@@ -258,7 +259,7 @@ fn lines(broker: &BrokerProcess) -> Vec<Value> {
     whole.lines().map(object).collect()
 }
 
-/// Checks that the member's refusals and events have correlation ids that are also in the joiner's
+/// Checks that the correlation ids in the member's refusals and events also appear in the joiner's
 /// log.
 fn expect_listed(member: &BrokerProcess, joiner: &BrokerProcess, code: &str) {
     wait_until("refusals and events have the id", TIMEOUT, || {
@@ -288,7 +289,7 @@ fn expect_listed(member: &BrokerProcess, joiner: &BrokerProcess, code: &str) {
     });
 }
 
-/// Checks that lines of both ends are within the span of the connection and the span of the join.
+/// Checks that both ends log within a connection span and a join span.
 fn expect_spans(member: &BrokerProcess, joiner: &BrokerProcess, found: &BTreeSet<String>) {
     let within = |broker: &BrokerProcess| {
         lines(broker).into_iter().find_map(|line| {
@@ -323,7 +324,7 @@ fn expect_spans(member: &BrokerProcess, joiner: &BrokerProcess, found: &BTreeSet
     }
 }
 
-/// Checks that a node that is permanently refused has the correlation id in its last line.
+/// Checks that a permanently refused node includes the correlation id in its final log line.
 fn expect_final_log_line(mut joiner: BrokerProcess, member: &BrokerProcess, code: &str) {
     if code == "DialBackFailed" {
         return;

@@ -1,9 +1,9 @@
-//! Tests of gateway processes.
+//! Tests the daemon in its gateway role.
 
 use crate::cli::fixture::{BrokerFixture, BrokerSecurity, TIMEOUT, phalanx};
 use crate::support::{ChildProcess, wait_until};
 
-/// Replicas of a deployment have the same environment, and in this test even the same host.
+/// A deployment's replicas share the same environment, and here they even share a host.
 #[test]
 fn gateways_with_identical_config_all_join() {
     let fixture = BrokerFixture::new(1);

@@ -1,5 +1,7 @@
-//! Unauthenticated peers cannot flood the log, however often they repeat something. Each kind of
-//! line is logged a few times, and after that only the number of further ones. The counters go on.
+//! Tests that unauthenticated peers can't flood the log.
+//!
+//! Each kind of line is logged a few times, after which repeats are only reported as a total. The
+//! counters still record every occurrence.
 
 use std::fs;
 use std::io::{Read, Write};
@@ -15,23 +17,23 @@ use crate::cli::fixture::{
 };
 use crate::support::wait_until;
 
-/// The number of repetitions. It is far above the number of lines that are logged of one kind.
+/// How often each attack is repeated, well above the per-kind log limit.
 const REPETITIONS: usize = 60;
-/// The most lines of one kind in the log within a minute.
+/// The maximum number of lines of one kind per minute.
 const LINES_MAX: usize = 10;
-/// The number of unauthenticated connections after a death. It is above the number of events that a
-/// node keeps.
+/// How many unauthenticated connections to make after a death. This exceeds the number of events
+/// that a node retains.
 const FLOOD_CONNECTIONS: u64 = 1_200;
-/// The number of connections after which a test waits until they are counted. A node does not count
-/// a refusal if 128 results already wait for its loop.
+/// How many connections to make before waiting for them to be counted. A node stops counting
+/// refusals while 128 results are queued for its event loop.
 const BATCH_CONNECTIONS: u64 = 100;
-/// A frame of an unknown kind, which a plaintext node refuses as a `ProtocolViolation`.
+/// A frame of an unknown kind, which a plaintext node refuses with `ProtocolViolation`.
 pub(crate) const INVALID_FRAME: &[u8] = b"PH\x01\xff\0\0\0\0";
 
 #[test]
 fn connection_flood_logging_is_rate_limited() {
     let (_fixture, mut broker) = flooded_broker();
-    // The log is complete only when the process has ended.
+    // The log is only complete once the process has exited.
     broker.signal("TERM");
     broker.wait();
     assert_few_lines(&broker);
@@ -60,7 +62,8 @@ fn suppressed_log_lines_are_reported() {
     assert_few_lines(&broker);
 }
 
-/// Checks that there are only a few lines of each kind, and none about connections without data.
+/// Asserts that each kind of line appears only a few times, and that empty connections aren't
+/// logged at all.
 fn assert_few_lines(broker: &BrokerProcess) {
     let kinds = kinds(broker);
     assert!(!kinds.is_empty(), "the flood is logged");
@@ -70,7 +73,7 @@ fn assert_few_lines(broker: &BrokerProcess) {
     assert!(kinds.len() <= 6, "{kinds:?}");
 }
 
-/// Starts a broker, and repeats everything that an unauthenticated peer can send to it.
+/// Starts a broker and floods it with everything that an unauthenticated peer can send.
 fn flooded_broker() -> (BrokerFixture, BrokerProcess) {
     let fixture = BrokerFixture::new(1);
     let mut variables = fixture.variables(0, &fixture.certificates()[0], &[]);
@@ -89,7 +92,7 @@ fn flooded_broker() -> (BrokerFixture, BrokerProcess) {
         Ok::<_, String>(body)
     };
 
-    // A TLS node receives plaintext frames, broken TLS, other data, and nothing at all.
+    // Send the TLS node plaintext frames, malformed TLS, unrelated data and empty connections.
     let hello = b"PH\x01\x01\0\0\0\x04\0\0\0\0";
     let garbage = b"\x16\x03\x01\0\x04garbage that is no ClientHello";
     for (bytes, code) in [
@@ -99,7 +102,7 @@ fn flooded_broker() -> (BrokerFixture, BrokerProcess) {
         for _ in 0..REPETITIONS {
             send_and_close(fixture.port(0), bytes);
         }
-        // This keeps the number of uncounted refusals below `BATCH_CONNECTIONS`.
+        // Wait here to keep the backlog of uncounted refusals below `BATCH_CONNECTIONS`.
         wait_until(&format!("each {code} is counted"), TIMEOUT, || {
             let refusals: Value = serde_json::from_str(&get("/refusals")?).unwrap();
             let is_counted = refusals.as_array().unwrap().iter().any(|one| {
@@ -115,7 +118,8 @@ fn flooded_broker() -> (BrokerFixture, BrokerProcess) {
     let socket = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
     for port in [fixture.port(0), fixture.port(0) + 1] {
         for length in 0..REPETITIONS {
-            // The datagram may be lost, because the node must neither reply to it nor log it.
+            // It doesn't matter if the datagram is lost, since the node should neither answer nor
+            // log it.
             let _ = socket.send_to(&[0xC3].repeat(length * 20), (Ipv4Addr::LOCALHOST, port));
         }
     }
@@ -166,7 +170,7 @@ fn connection_flood_does_not_evict_death_event() {
     assert!(stdout.contains("ProtocolViolation"), "{stdout}");
 }
 
-// It needs `/proc` and `prlimit`.
+// Requires `/proc` and `prlimit`.
 #[cfg(target_os = "linux")]
 #[test]
 fn file_descriptor_exhaustion_is_logged_once() {
@@ -203,9 +207,10 @@ fn file_descriptor_exhaustion_is_logged_once() {
     };
     let start = tokio::time::Instant::now();
 
-    // Each time connections end, the node accepts others, until there is no free descriptor again.
+    // Whenever connections close, the node accepts more until it runs out of descriptors again.
     for _ in 0..20 {
-        // More than 4 descriptors can be free, because the count may include closing connections.
+        // More than 4 descriptors may be free, since the count can include connections that are
+        // still closing.
         let connections: Vec<_> = (0..12)
             .map(|_| TcpStream::connect((Ipv4Addr::LOCALHOST, fixture.port(0))).unwrap())
             .collect();
@@ -223,7 +228,7 @@ fn file_descriptor_exhaustion_is_logged_once() {
     assert!(warnings.len() as u64 <= 1 + minutes, "{warnings:#?}");
 }
 
-/// Connects, sends `bytes` and waits until the other end closes the connection.
+/// Connects, sends `bytes` and waits for the peer to close the connection.
 pub(crate) fn send_and_close(port: u16, bytes: &[u8]) {
     let mut stream = TcpStream::connect((Ipv4Addr::LOCALHOST, port)).unwrap();
     stream.set_read_timeout(Some(TIMEOUT)).unwrap();
@@ -232,8 +237,10 @@ pub(crate) fn send_and_close(port: u16, bytes: &[u8]) {
     let _ = stream.read_to_end(&mut Vec::new());
 }
 
-/// Returns the number of lines of each kind, from the first refusal to the leave or the first report
-/// of suppressed lines. Call it after that line, because the log is complete only up to there.
+/// Counts the log lines of each kind, from the first refusal until the leave or the first report of
+/// suppressed lines.
+///
+/// Only call this once that last line has appeared, or the log may be incomplete.
 fn kinds(broker: &BrokerProcess) -> std::collections::BTreeMap<String, usize> {
     let mut kinds = std::collections::BTreeMap::new();
     let log = broker.process.stderr();

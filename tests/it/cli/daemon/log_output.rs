@@ -1,4 +1,5 @@
-//! The log of a node. A node runs on even if its output cannot be written or read.
+//! Tests a node's log output, and that the node keeps running when the log can't be written or
+//! nobody reads it.
 
 use std::fs::OpenOptions;
 use std::io::{PipeReader, Read, Write, pipe};
@@ -8,7 +9,7 @@ use std::thread;
 use crate::cli::fixture::{BrokerFixture, BrokerSecurity, TIMEOUT, phalanx, request};
 use crate::support::{free_ports, send_signal, wait_until};
 
-/// The ways in which a log cannot be written.
+/// A reason why the log can't be written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum LogOutputFault {
     FullDisk,
@@ -23,8 +24,8 @@ const BROKEN_OUTPUTS: [LogOutputFault; 3] = [
 ];
 
 impl LogOutputFault {
-    /// Returns an output of this kind. It also returns the reader of a blocked pipe, because the
-    /// pipe must stay open.
+    /// Opens an output with this fault. For a blocked pipe, also returns the read end, which must
+    /// be kept open.
     fn open(self) -> (Stdio, Option<PipeReader>) {
         if self == Self::FullDisk {
             let full = OpenOptions::new().write(true).open("/dev/full");
@@ -33,11 +34,11 @@ impl LogOutputFault {
         let (reader, mut writer) = pipe().unwrap();
         let reader = (self == Self::BlockedPipe).then_some(reader);
         if reader.is_some() {
-            // Fills the pipe, and waits until it is read.
+            // Fill the pipe. This thread blocks until someone reads from it.
             let mut filler = writer.try_clone().unwrap();
             thread::spawn(move || filler.write_all(&[b'\n'; 1 << 17]));
         } else {
-            // A process that another test is starting has a copy of the reader until its `exec`.
+            // Another test's child process may hold a copy of the read end between fork and exec.
             wait_until("the pipe has no reader", TIMEOUT, || {
                 let is_closed = writer.write_all(b"\n").is_err();
                 is_closed
@@ -49,8 +50,8 @@ impl LogOutputFault {
     }
 }
 
-/// Starts a command, and waits until the node at `admin` is ready and `is_as_expected` returns
-/// true. Then it ends the command, and returns the output that its reader can read after that.
+/// Runs a command until the node at `admin` is ready and its metrics satisfy `is_as_expected`, then
+/// terminates it. Returns whatever can still be read from its output.
 fn run_with_broken_output(
     log: LogOutputFault,
     command: &mut Command,
@@ -64,7 +65,7 @@ fn run_with_broken_output(
         let (_, metrics) = request(admin, "GET", "/metrics")?;
         is_as_expected(&metrics).then_some(()).ok_or(metrics)
     });
-    // If the reader goes on, it receives the last lines.
+    // A reader that resumes should still get the final lines.
     let reader = reader.map(|mut reader| {
         thread::spawn(move || {
             let mut text = String::new();
@@ -80,12 +81,12 @@ fn run_with_broken_output(
             .ok_or_else(|| "it runs".to_owned())
     });
     assert_eq!(status.code(), Some(0), "{log:?}");
-    // The pipe must have no other writer.
+    // Drop our copy of the write end so that the reader sees EOF.
     *command = phalanx(&[]);
     reader.map_or_else(String::new, |reader| reader.join().unwrap())
 }
 
-// It needs `/dev/full`.
+// Requires `/dev/full`.
 #[cfg(target_os = "linux")]
 #[test]
 fn daemon_keeps_running_when_log_output_is_unwritable() {
@@ -94,7 +95,7 @@ fn daemon_keeps_running_when_log_output_is_unwritable() {
         let mut command = phalanx(&fixture.variables(0, &BrokerSecurity::Plain, &[0]));
         let admin = fixture.admin_port(0);
         let is_expected = match log {
-            // Lines that wait for a reader are not lost.
+            // Lines that are waiting for a reader don't count as lost.
             LogOutputFault::BlockedPipe => {
                 |metrics: &str| metrics.contains("phalanx_log_lines_lost_total 0")
             }
@@ -111,7 +112,7 @@ fn daemon_keeps_running_when_log_output_is_unwritable() {
     }
 }
 
-// It needs `/dev/full`.
+// Requires `/dev/full`.
 #[cfg(target_os = "linux")]
 #[test]
 fn local_cluster_survives_unwritable_output() {
@@ -119,7 +120,7 @@ fn local_cluster_survives_unwritable_output() {
         let base = *free_ports(16).start();
         let mut command = phalanx(&[]);
         command.args(["local", "--nodes", "2", "--base-port", &base.to_string()]);
-        // The command exits if its standard output is closed.
+        // Leave stdout open, or the command would exit.
         let (stdout, _reader) = match log {
             LogOutputFault::ClosedPipe => (Stdio::null(), None),
             log => log.open(),
@@ -169,7 +170,7 @@ fn info_lines_are_short_and_have_no_spans() {
             "{log}"
         );
         assert!(!log.contains("connection{"), "{log}");
-        // Refusals and failed dials quote an error, whose length has no limit.
+        // Exempt refusals and failed dials, which quote errors of arbitrary length.
         let has_error = |line: &str| line.contains("code=") || line.contains("error=");
         let is_routine = |line: &&str| line.contains(" INFO ") && !has_error(line);
         for line in log.lines().filter(is_routine) {

@@ -1,4 +1,4 @@
-//! Tests of broker processes: their configuration, startup, logs, restarts and networks.
+//! Tests broker processes, covering configuration, startup, logging, restarts and networking.
 
 mod correlation_id;
 mod gateways;

@@ -1,6 +1,8 @@
-//! Clusters on difficult networks, such as a host without a default route, with only IPv6, or with
-//! a path that drops long packets. Each node has its own network namespace. This needs root, `ip`
-//! and `nft`. Without them, a test reports that it is skipped.
+//! Tests clusters on awkward networks, such as hosts with no default route, IPv6-only hosts and
+//! paths that drop large packets.
+//!
+//! Each node runs in its own network namespace. This requires root, `ip` and `nft`, and the tests
+//! report themselves as skipped without them.
 
 use std::fs;
 use std::io::Write;
@@ -17,19 +19,18 @@ use tokio::time::timeout;
 use crate::cli::fixture::{BrokerFixture, BrokerSecurity, TIMEOUT, phalanx};
 use crate::support::{ChildProcess, wait_until};
 
-/// The number of nodes in each cluster.
 const NODES: u32 = 3;
 const ALL_ALIVE: [&str; 3] = ["0=alive", "1=alive", "2=alive"];
 
-/// A namespace for each node, numbered from 1. Namespace 0 has the bridge between them.
+/// One network namespace per node, numbered from 1, joined by a bridge in namespace 0.
 struct NamespaceNetwork {
     name: String,
     nodes: u32,
 }
 
 impl NamespaceNetwork {
-    /// Creates a network whose interfaces have these addresses. `N` stands for the number of the
-    /// node. Returns `None` if this is not permitted.
+    /// Creates a network and assigns `addrs` to each node, with `N` replaced by the node's number.
+    /// Returns `None` if we lack permission.
     fn new(nodes: u32, addrs: &[&str]) -> Option<Self> {
         static NETWORKS: AtomicU32 = AtomicU32::new(0);
         if !require("ip") || !require("nft") {
@@ -76,14 +77,14 @@ impl NamespaceNetwork {
         format!("{}-{number}", self.name)
     }
 
-    /// Runs a program in a namespace, with `text` as its input.
+    /// Runs a program in a namespace with `text` on its stdin.
     fn exec(&self, number: u32, program: &[&str], text: &str) {
         let namespace = self.namespace(number);
         let within = [&["ip", "netns", "exec", &namespace], program].concat();
         run_with_stdin(&within, text).unwrap();
     }
 
-    /// Returns the command that runs the binary at a node, with these arguments and variables.
+    /// Returns a command that runs the binary in a node's namespace.
     fn phalanx(&self, number: u32, args: &[&str], variables: &[(&str, String)]) -> Command {
         let bare = phalanx(&[]);
         let mut command = Command::new("ip");
@@ -95,8 +96,8 @@ impl NamespaceNetwork {
         command
     }
 
-    /// Starts a broker at each node, and waits until each sees all others. All listen on `host`,
-    /// and the first is their contact point.
+    /// Starts a broker in each namespace and waits for the cluster to form. All brokers listen on
+    /// `host` and use the first as their contact point.
     fn start_cluster(
         &self,
         fixture: &BrokerFixture,
@@ -128,7 +129,7 @@ impl NamespaceNetwork {
     }
 
     /// Starts a broker on the wildcard address, with the first node as its contact point. If it
-    /// advertises a name, the file `hosts` of the fixture replaces DNS.
+    /// advertises a name, the fixture's `hosts` file stands in for DNS.
     fn start_pod(
         &self,
         fixture: &BrokerFixture,
@@ -146,7 +147,7 @@ impl NamespaceNetwork {
         let mut script = "exec \"$0\" broker".to_owned();
         if let Some(name) = name {
             variables.push(("ZEEBE_BROKER_NETWORK_ADVERTISEDHOST", name.to_owned()));
-            // `ip netns exec` has a mount namespace of its own.
+            // `ip netns exec` creates its own mount namespace, so this doesn't affect the host.
             script.insert_str(0, "mount --bind hosts /etc/hosts && ");
         }
         let mut command = Command::new("ip");
@@ -170,7 +171,7 @@ impl NamespaceNetwork {
         output.unwrap().status.success()
     }
 
-    /// Waits until the second node is ready, and the first one sees it alive at this address.
+    /// Waits until node 2 is ready and node 1 sees it alive at `ip`.
     fn wait_for_second_node_at(&self, ip: &str) {
         wait_until(&format!("node 2 is a member at {ip}"), TIMEOUT, || {
             let output = self.phalanx(1, &["members"], &[]).output().unwrap();
@@ -182,7 +183,7 @@ impl NamespaceNetwork {
         });
     }
 
-    /// Waits until a node sees each of these members in its state.
+    /// Waits until a node's view matches `states`, given as `id=state`.
     fn wait_until_seen(&self, number: u32, states: &[&str]) {
         let until = states.iter().flat_map(|state| ["--until", state]);
         let args: Vec<_> = ["members"].into_iter().chain(until).collect();
@@ -197,7 +198,6 @@ impl NamespaceNetwork {
         });
     }
 
-    /// Waits until a node has this quorum status.
     fn wait_for_quorum(&self, number: u32, quorum: &str) {
         let args = ["members", "--format", "json"];
         wait_until(&format!("{quorum} at node {number}"), TIMEOUT, || {
@@ -212,13 +212,13 @@ impl NamespaceNetwork {
 impl Drop for NamespaceNetwork {
     fn drop(&mut self) {
         for number in 0..=self.nodes {
-            // Some are missing if the network could not be built.
+            // Some namespaces won't exist if setup failed.
             let _ = run_with_stdin(&["ip", "netns", "del", &self.namespace(number)], "");
         }
     }
 }
 
-/// Runs a program with `text` as its input. Returns its error output if it fails.
+/// Runs a program with `text` on its stdin, returning its stderr if it fails.
 fn run_with_stdin(program: &[&str], text: &str) -> Result<(), String> {
     let mut child = Command::new(program[0])
         .args(&program[1..])
@@ -227,7 +227,7 @@ fn run_with_stdin(program: &[&str], text: &str) -> Result<(), String> {
         .stderr(Stdio::piped())
         .spawn()
         .map_err(|error| error.to_string())?;
-    // The program may have ended early. Its status shows the reason.
+    // The program may have exited early, in which case its status will say why.
     let _ = child.stdin.take().unwrap().write_all(text.as_bytes());
     let output = child.wait_with_output().unwrap();
     if output.status.success() {
@@ -255,7 +255,7 @@ fn ipv6_only_cluster_needs_no_advertised_host() {
     }
 }
 
-/// One node gets its address after its start, and another address later.
+/// One node only gets an address after starting, and later moves to a different one.
 #[test]
 fn node_follows_address_of_its_interface() {
     let Some(network) = NamespaceNetwork::new(2, &[]) else {
@@ -280,11 +280,11 @@ fn node_follows_address_of_its_interface() {
     network.wait_for_second_node_at("10.77.0.9");
 }
 
-/// Camunda's charts advertise the name of the pod. DNS may not have it yet, or may have the address
-/// of the previous pod.
+/// Camunda's charts advertise the pod's name, which may not resolve yet or may still point to the
+/// previous pod.
 #[test]
 fn advertised_address_follows_dns_change() {
-    // The last answer is from another network, so it could be a forwarded address.
+    // The last answer is on a different network, so it could be a forwarded address.
     let rows = [
         (true, ""),
         (true, "10.77.0.9 pod"),
@@ -304,7 +304,7 @@ fn advertised_address_follows_dns_change() {
         fs::write(&hosts, format!("{first_answer}\n")).unwrap();
         let second = network.start_pod(&fixture, 2, &security, Some("pod"));
         wait_for_log(&second, "no contact point is responding");
-        // Only a wrong answer holds back readiness, not a missing one.
+        // A wrong answer delays readiness, but a missing one doesn't.
         assert_eq!(
             network.is_ready(2),
             first_answer.is_empty(),
@@ -321,7 +321,7 @@ fn advertised_address_follows_dns_change() {
     }
 }
 
-/// Both addresses accept connections, but only one of them leads to the node.
+/// Both addresses accept connections, but only one leads to the node.
 #[test]
 fn node_tells_forwarded_from_reused_address() {
     for (answer, expected) in [("10.77.0.1", "10.77.0.2"), ("10.77.0.50", "10.77.0.50")] {
@@ -348,7 +348,7 @@ fn wait_for_log(process: &ChildProcess, words: &str) {
     });
 }
 
-/// The network is like that of a pod in a cluster that has only IPv6, with no host in the settings.
+/// Mimics a pod in an IPv6-only cluster with no host configured.
 #[test]
 fn ipv4_bind_on_ipv6_only_host_warns() {
     let addrs = ["fd88::1/64 dev docker0", "fd77::N/64 dev eth0 nodad"];
@@ -375,7 +375,7 @@ fn tls_cluster_forms_despite_mtu_black_hole() {
     let Some(network) = NamespaceNetwork::new(NODES, &["10.77.0.N/24 dev eth0"]) else {
         return;
     };
-    // The length includes the 14 bytes of Ethernet.
+    // The length includes the 14-byte Ethernet header.
     let rules = "table bridge hole {\n chain forward {\n  type filter hook forward priority 0;\n  \
                  iifname \"p3\" meta length > 1294 drop\n  oifname \"p3\" meta length > 1294 drop\n }\n}\n";
     network.exec(0, &["nft", "-f", "-"], rules);
@@ -388,7 +388,7 @@ fn tls_cluster_forms_despite_mtu_black_hole() {
     );
 }
 
-/// The partition scenarios expect the same results, but with a model of the network.
+/// Confirms on a real network what the partition scenarios expect from the simulated one.
 #[test]
 fn real_partition_heals_like_simulated_one() {
     let Some(network) = NamespaceNetwork::new(NODES, &["10.77.0.N/24 dev eth0"]) else {
@@ -404,7 +404,7 @@ fn real_partition_heals_like_simulated_one() {
     for number in 1..=NODES {
         network.wait_for_quorum(number, "majority");
     }
-    // Addresses are still resolved, because a host that fails to do so reports an error at once.
+    // Let ARP through, or the hosts would report errors immediately instead of timing out.
     let cut = "table bridge cut {\n chain forward {\n  type filter hook forward priority 0;\n  \
                ether type arp accept\n  iifname \"p3\" drop\n  oifname \"p3\" drop\n }\n}\n";
     network.exec(0, &["nft", "-f", "-"], cut);
@@ -421,7 +421,7 @@ fn real_partition_heals_like_simulated_one() {
         network.wait_until_seen(number, &ALL_ALIVE);
         network.wait_for_quorum(number, "majority");
     }
-    // Another thread writes the log, so it may be behind the view.
+    // The log is written by another thread, so it may lag behind the view.
     wait_until("each death is logged once", TIMEOUT, || {
         let count = |broker: &ChildProcess| broker.stderr().matches("member died").count();
         let deaths: Vec<_> = brokers.iter().map(count).collect();
@@ -430,8 +430,8 @@ fn real_partition_heals_like_simulated_one() {
             .ok_or_else(|| format!("{deaths:?}"))
     });
 
-    // A process that was paused does not lose the majority. It probes the voters again before it
-    // reports its quorum status.
+    // Pausing a process doesn't make it lose quorum, since it probes the voters again before
+    // reporting its status.
     brokers[2].stop();
     network.wait_until_seen(1, &["0=alive", "1=alive", "2=dead"]);
     network.wait_for_quorum(1, "majority");
@@ -444,7 +444,7 @@ fn real_partition_heals_like_simulated_one() {
     assert_eq!(warnings.count(), 1, "{log}");
 }
 
-/// The tests on the simulated network expect the same results.
+/// Confirms on a real network what the tests on the simulated one expect.
 #[test]
 fn requests_during_real_outage_match_simulation() {
     const WITHIN: &str = "PHALANX_TEST_WITHIN";
@@ -452,7 +452,7 @@ fn requests_during_real_outage_match_simulation() {
         return request_across_outages();
     }
     if let Some(network) = NamespaceNetwork::new(1, &[]) {
-        // The test runs itself once more in the namespace, where it can cut the loopback interface.
+        // Rerun this test inside the namespace, where it can safely block the loopback interface.
         let own = "cli::daemon::network_namespaces::requests_during_real_outage_match_simulation";
         let status = Command::new("ip")
             .args(["netns", "exec", &network.namespace(1)])
@@ -502,7 +502,7 @@ async fn request_across_outages() {
 fn advertising_loopback_to_remote_contact_point_warns() {
     let fixture = BrokerFixture::new(1);
     let mut variables = fixture.variables(0, &BrokerSecurity::Plain, &[]);
-    // This address is reserved for documentation, so no host has it.
+    // This address is reserved for documentation, so nothing will answer.
     let contact = (
         "ZEEBE_BROKER_CLUSTER_INITIALCONTACTPOINTS",
         "192.0.2.1:26502".to_owned(),
@@ -519,8 +519,10 @@ fn advertising_loopback_to_remote_contact_point_warns() {
     });
 }
 
-/// Ten of thirty TLS brokers are behind a switch port that goes down. The test prints the time, and
-/// the row `rack-30-tls-time` of `verdicts` limits it in virtual time.
+/// Ten of thirty TLS brokers sit behind a switch port that goes down.
+///
+/// This test only prints the detection time. The `rack-30-tls-time` row in `verdicts` enforces a
+/// limit in virtual time.
 #[test]
 #[ignore = "thirty processes need a quiet machine"]
 #[expect(
@@ -567,7 +569,7 @@ fn lost_rack_of_processes_dies_together() {
         });
     };
     wait_for_lines(&brokers, "member joined", LEFT + LOST - 1);
-    // The updates of the joins must have ended, as in a cluster that has run for a while.
+    // Let the gossip about the joins die down, as it would have in a long-running cluster.
     std::thread::sleep(Duration::from_secs(10));
 
     network.exec(0, &["ip", "link", "set", "p2", "nomaster"], "");
@@ -582,7 +584,7 @@ fn lost_rack_of_processes_dies_together() {
             let deaths = log.lines().filter(|line| line.contains("member died"));
             let times: Vec<_> = deaths.map(seconds_of_minute).collect();
             assert_eq!(times.len(), LOST, "{log}");
-            // The lines of one change are written within a few milliseconds.
+            // Lines from the same view change are logged within a few milliseconds of each other.
             let gaps = times
                 .windows(2)
                 .map(|pair| (pair[1] - pair[0]).rem_euclid(60.0));
@@ -594,7 +596,7 @@ fn lost_rack_of_processes_dies_together() {
     assert!(mean <= 2.0);
 }
 
-/// Returns the seconds of the RFC 3339 time at the beginning of a log line.
+/// Parses the seconds from the RFC 3339 timestamp at the start of a log line.
 fn seconds_of_minute(line: &str) -> f64 {
     let (time, _) = line.split_once('Z').unwrap();
     time.rsplit(':').next().unwrap().parse().unwrap()

@@ -1,7 +1,7 @@
-//! Brokers die, pause, leave and restart, with Zeebe's default timings.
+//! Tests killing, pausing, stopping and restarting brokers with Zeebe's default timings.
 //!
-//! These tests print their times and do not limit them, because real times depend on the machine.
-//! The scenarios in `simulations/basics` limit them in virtual time.
+//! Real timings depend on the machine, so these tests only print them. The scenarios in
+//! `simulations/basics` enforce limits in virtual time.
 
 use std::env;
 use std::time::{Duration, Instant};
@@ -11,7 +11,8 @@ use crate::cli::fixture::{
 };
 use crate::support::wait_until;
 
-/// The number of runs. The figures in `docs/explanation/measured-results.md` need 10.
+/// The variable that sets the number of runs. The figures in `docs/explanation/measured-results.md`
+/// use 10.
 const RUNS: &str = "PHALANX_KILL_RUNS";
 
 #[test]
@@ -30,7 +31,7 @@ fn killed_daemon_is_declared_dead_and_rejoins() {
         let suspected = seen_by_all(&others, victim, &["suspect", "dead"], killed);
         let dead = seen_by_all(&others, victim, &["dead"], killed);
         for other in others {
-            // Another thread writes the log, so it may be behind the view.
+            // The log is written by another thread, so it may lag behind the view.
             wait_until("the death is logged", TIMEOUT, || {
                 let log = other.process.stderr();
                 let has =
@@ -55,23 +56,26 @@ fn killed_daemon_is_declared_dead_and_rejoins() {
     );
 }
 
-/// A machine is paused for some seconds while it is moved, and somebody starts a copy of it.
+/// A machine is paused for a few seconds during a migration, and someone starts a copy of it.
 #[test]
 fn cloned_node_cannot_take_id_of_paused_member() {
     wait_until("a pause ends in time", TIMEOUT, expect_copy_refused);
 }
 
-/// Pauses a member, starts a copy of it, and expects that the copy is refused. Returns an error if
-/// a slow machine has prolonged the pause so much that the copy may take the id.
+/// Pauses a member, starts a copy of it and expects the copy to be refused.
+///
+/// Returns an error if a slow machine stretched the pause so far that the copy is entitled to the
+/// id.
 fn expect_copy_refused() -> Result<(), String> {
-    /// A contact point waits 4 s for a member whose id another node wants. The member needs some of
-    /// that time to respond.
+    /// A contact point gives a member 4 s to defend its id, and the member needs some of that time
+    /// to respond.
     const PAUSE_MAX: Duration = Duration::from_millis(3_500);
     let fixture = BrokerFixture::new(4);
     let security = fixture.certificates();
     let brokers = [0, 1, 2].map(|id| {
         let mut variables = fixture.variables(id, &security[id], &[0]);
-        // A slow machine prolongs the pause, and a dead member would lose its id.
+        // A slow machine stretches the pause, and the member would lose its id if it were declared
+        // dead.
         variables.extend([
             (
                 "ZEEBE_BROKER_CLUSTER_MEMBERSHIP_FAILURETIMEOUT",
@@ -97,7 +101,7 @@ fn expect_copy_refused() -> Result<(), String> {
     let mut copy = fixture.start_with_env(3, &variables);
     wait_until("three seconds have passed", TIMEOUT, || passed(stopped, 3));
     brokers[2].signal("CONT");
-    // The response shows that the process runs again. There is none if it has lost its id.
+    // A response shows that the process has resumed. There won't be one if it has lost its id.
     let _ = brokers[2].states();
     let pause = stopped.elapsed();
     let status = wait_until("the copy ends or joins", TIMEOUT, || {
@@ -150,7 +154,8 @@ fn exit_code_after_signalling_twice(signal: &str) -> Option<i32> {
     let security = fixture.certificates();
     let mut brokers = [0, 1].map(|id| {
         let mut variables = fixture.variables(id, &security[id], &[0, 1]);
-        // A leave ends after five probe timeouts, and the second signal must come before that.
+        // A leave gives up after five probe timeouts, so make sure the second signal arrives before
+        // then.
         variables.extend([
             (
                 "ZEEBE_BROKER_CLUSTER_MEMBERSHIP_PROBETIMEOUT",
@@ -164,7 +169,7 @@ fn exit_code_after_signalling_twice(signal: &str) -> Option<i32> {
         fixture.start_with_env(id, &variables)
     });
     wait_for_view(&brokers.iter().collect::<Vec<_>>(), &alive(0..2));
-    // The paused broker does not confirm that the other one leaves.
+    // Pause the other broker so that it can't acknowledge the leave.
     brokers[1].process.stop();
     brokers[0].signal(signal);
     let leaving = "leaving the cluster; press Ctrl-C to exit immediately";
@@ -209,7 +214,8 @@ fn others(brokers: &[BrokerProcess], one: usize) -> Vec<&BrokerProcess> {
     brokers.iter().filter(|broker| broker.id != one).collect()
 }
 
-/// Returns the time from `since` until all `brokers` see `member` in one of the states `wanted`.
+/// Waits until all `brokers` see `member` in one of the `wanted` states, and returns the time
+/// elapsed since `since`.
 fn seen_by_all(
     brokers: &[&BrokerProcess],
     member: usize,

@@ -1,5 +1,7 @@
-//! The errors that prevent the start of a node. Each has its exit code, and one line with the
-//! setting, the variable, the file or address, and the remedy.
+//! Tests the errors that stop a node from starting.
+//!
+//! Each must produce the right exit code and a single message naming the setting, its variable, the
+//! file or address involved, and a remedy.
 
 use std::fs;
 use std::net::{TcpListener, UdpSocket};
@@ -13,7 +15,8 @@ use crate::cli::fixture::{BrokerFixture, BrokerSecurity, TIMEOUT, message_count,
 use crate::support::{free_ports, now, wait_until};
 use crate::tls::openssl_recipes::NodeCertFiles;
 
-/// Each row has the exit code, the setting, its value, and more phrases that must be in the line.
+/// Each row gives the exit code, the setting, its value and further phrases that the error must
+/// contain.
 const CASES: &[(i32, &str, &str, &[&str])] = &[
     (
         3,
@@ -189,11 +192,11 @@ fn startup_errors_name_setting_and_remedy() {
     fs::create_dir(fixture.directory().join("directory.pem")).unwrap();
     let taken = TcpListener::bind("127.0.0.1:0").unwrap();
     let tcp_port = taken.local_addr().unwrap().port().to_string();
-    // The system never uses this port for outgoing connections. Such a connection would occupy its
-    // number for TCP.
+    // Pick a port outside the ephemeral range, so that no outgoing connection can take its TCP
+    // counterpart.
     let udp_port = *free_ports(1).start();
-    // A process that another test is starting may have a copy of the socket with which the port was
-    // tested, until its `exec`.
+    // Another test's child process may still hold a copy of the socket that probed this port, until
+    // it calls exec.
     let _taken = wait_until("the UDP port is free", TIMEOUT, || {
         UdpSocket::bind(("127.0.0.1", udp_port)).map_err(|error| error.to_string())
     });
@@ -213,13 +216,13 @@ fn startup_errors_name_setting_and_remedy() {
         };
         let mut variables: Vec<(&str, String)> = fixture.variables(0, security, &[]);
         if matches!(security, BrokerSecurity::Plain) {
-            // Otherwise, a host other than loopback would cause a warning too.
+            // Disable TLS explicitly, or a non-loopback host would also trigger a warning.
             variables.push(("ZEEBE_BROKER_NETWORK_SECURITY_ENABLED", "false".to_owned()));
         }
         variables.retain(|(name, _)| *name != variable);
         variables.push((&variable, value.clone()));
         let words = words.iter().copied().chain([setting, &variable, &value]);
-        // A node waits until its advertised name resolves, but `doctor` reports it.
+        // A node waits for its advertised name to resolve, whereas `doctor` reports the failure.
         let is_awaited = setting.ends_with("advertisedHost") && value.ends_with(".invalid");
         let output = phalanx(&variables)
             .arg(if is_awaited { "doctor" } else { "broker" })
@@ -275,7 +278,8 @@ fn gateway_startup_error_names_gateway_setting() {
     assert!(note.starts_with("  note: configured by zeebe."), "{text}");
 }
 
-/// The limit does not apply to root, so root runs the broker as a user that has no other process.
+/// Root is exempt from the limit, so when running as root, switch to a user with no other
+/// processes.
 #[test]
 #[cfg(target_os = "linux")]
 fn task_limit_error_names_limit() {
@@ -292,7 +296,7 @@ fn task_limit_error_names_limit() {
         if !require("setpriv") {
             return;
         }
-        // The capability lets that user reach the binary.
+        // The capability lets that user access the binary.
         args.extend(["setpriv", "--reuid=61937", "--inh-caps=+dac_override"]);
         args.push("--ambient-caps=+dac_override");
     }
@@ -300,7 +304,7 @@ fn task_limit_error_names_limit() {
     expect_error("3 tasks", &output(&args).unwrap(), 3, ["task limit"]);
 }
 
-/// One variable has a typing error, one switch lacks its files, and one file does not exist.
+/// Covers a misspelled variable, TLS enabled without its files, and a missing file.
 #[test]
 fn daemon_with_invalid_config_exits_with_code_2() {
     let enabled = ("ZEEBE_BROKER_NETWORK_SECURITY_ENABLED", "true".to_owned());

@@ -1,4 +1,4 @@
-//! The signals and probes with which a supervisor controls a broker.
+//! Tests the signals and health probes that a supervisor uses to manage a broker.
 
 use std::fs::File;
 use std::process::Command;
@@ -10,7 +10,7 @@ use crate::cli::fixture::{BrokerFixture, BrokerSecurity, TIMEOUT, alive, request
 use crate::support::{now, wait_until};
 use crate::tls::openssl_recipes::NodeCertFiles;
 
-/// The configuration file is a pipe, so the start blocks.
+/// Using a pipe as the config file makes startup block.
 #[test]
 fn signals_work_during_blocked_start() {
     let fixture = BrokerFixture::new(1);
@@ -23,7 +23,7 @@ fn signals_work_during_blocked_start() {
             .success()
     );
     let mut broker = fixture.start_with_args(0, &[], &["--config", "config.yaml"]);
-    // This returns when the broker has opened the other end.
+    // This blocks until the broker has opened the other end.
     let _writer = File::create(&pipe).unwrap();
     for signal in ["HUP", "USR1", "TERM"] {
         broker.signal(signal);
@@ -45,7 +45,7 @@ fn broker_ignores_user_signals() {
 #[test]
 fn expired_certificate_fails_health_and_readiness() {
     let fixture = BrokerFixture::new(1);
-    // Certificates for development are valid for 30 days.
+    // Development certificates are valid for 30 days.
     let ca = DevCertificates::new(now() - Duration::from_secs(30 * 86_400 - 10)).unwrap();
     let files = ca.write_node(fixture.directory(), "node").unwrap();
     let security = BrokerSecurity::Tls(NodeCertFiles {

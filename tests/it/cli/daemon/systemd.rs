@@ -1,11 +1,13 @@
-//! The messages of a broker to systemd with `Type=notify`. The broker is a real process, and the
-//! test owns the socket that systemd would have.
+//! Tests the notifications that a broker sends to systemd with `Type=notify`.
+//!
+//! The broker is a real process, and the test plays systemd's part by owning the notification
+//! socket.
 
 use std::os::unix::net::UnixDatagram;
 
 use crate::cli::fixture::{BrokerFixture, BrokerProcess, BrokerSecurity, TIMEOUT};
 
-/// Starts a broker like systemd does. Returns it and the socket that receives its messages.
+/// Starts a broker the way systemd would, and returns it along with its notification socket.
 fn start(fixture: &BrokerFixture, id: usize, watchdog: &str) -> (BrokerProcess, UnixDatagram) {
     let path = fixture.directory().join(format!("notify{id}"));
     let socket = UnixDatagram::bind(&path).unwrap();
@@ -42,7 +44,7 @@ fn daemon_refused_by_cluster_never_signals_systemd_readiness() {
     let fixture = BrokerFixture::new(2);
     let (_first, first_socket) = start(&fixture, 0, "0");
     assert_eq!(next_notification(&first_socket), "READY=1\n");
-    // This broker has the same node id as the first one, so it is refused.
+    // This broker reuses the first one's node id, so it will be refused.
     let path = fixture.directory().join("notify-second");
     let socket = UnixDatagram::bind(&path).unwrap();
     socket.set_nonblocking(true).unwrap();
@@ -56,7 +58,7 @@ fn daemon_refused_by_cluster_never_signals_systemd_readiness() {
     let mut second = fixture.start_with_env(1, &variables);
     assert_eq!(second.wait().code(), Some(4));
     assert!(socket.recv(&mut [0; 256]).is_err());
-    // The first broker has no watchdog either, because its limit is 0.
+    // The first broker sends no watchdog pings either, since its timeout is 0.
     first_socket.set_nonblocking(true).unwrap();
     assert!(first_socket.recv(&mut [0; 256]).is_err());
 }

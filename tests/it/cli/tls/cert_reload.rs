@@ -1,4 +1,4 @@
-//! A running broker reloads its certificates after SIGHUP, `POST /certificates/reload` and
+//! Tests reloading a running broker's certificates with SIGHUP, `POST /certificates/reload` and
 //! `phalanx certs reload`.
 
 use std::fs;
@@ -20,7 +20,7 @@ fn daemon_reloads_certificates_on_request() {
     let files: Vec<_> = (0..2).map(|id| issue(&fixture, &ca, id, "first")).collect();
     let security: Vec<_> = files.iter().cloned().map(BrokerSecurity::Tls).collect();
     let mut variables = fixture.variables(0, &security[0], &[0, 1]);
-    // The broker reloads only on request.
+    // Effectively disable periodic reloads.
     variables.push((
         "ZEEBE_BROKER_NETWORK_SECURITY_RELOADINTERVAL",
         "1d".to_owned(),
@@ -114,8 +114,8 @@ fn replace(current: &NodeCertFiles, replacement: &NodeCertFiles) {
     copy(&replacement.key, &current.key);
 }
 
-/// The rules for certificates are reloaded too. The command lists all other changed settings. An
-/// error in the file changes nothing.
+/// Certificate rules are reloaded too, while any other changed settings are only listed. An invalid
+/// file changes nothing.
 #[test]
 fn reload_applies_changed_tls_settings() {
     let fixture = BrokerFixture::new(2);
@@ -166,7 +166,7 @@ fn reload_applies_changed_tls_settings() {
     assert_eq!(effective("network.security.clientAuth"), "required");
     assert_eq!(effective("cluster.membership.gossipFanout"), 2);
 
-    // The broker does not apply a rule that excludes every member, nor a file with an error.
+    // The broker rejects both a rule that would exclude every member and an invalid file.
     write("required", "nobody", 2);
     let (code, _, err) = reload(&fixture, &[]);
     assert_eq!(code, Some(1), "{err}");
@@ -188,8 +188,7 @@ fn reload_applies_changed_tls_settings() {
     assert_eq!(effective("network.security.clientAuth"), "required");
 }
 
-/// A node without certificates has nothing to load. It still lists the settings that need a
-/// restart.
+/// A node without TLS has nothing to reload, but still lists the settings that need a restart.
 #[test]
 fn reload_cannot_enable_tls_without_restart() {
     let fixture = BrokerFixture::new(1);
@@ -208,7 +207,7 @@ fn reload_cannot_enable_tls_without_restart() {
     }
 }
 
-/// The log reports each time that files cannot be loaded, and each time that they are valid again.
+/// The log must report every failure to load the files, and every recovery.
 #[test]
 fn reload_logs_each_failure_and_recovery() {
     let fixture = BrokerFixture::new(1);
@@ -226,7 +225,7 @@ fn reload_logs_each_failure_and_recovery() {
             (&other, "failed to reload certificates"),
             (&good, "certificate files are valid again"),
         ] {
-            // The broker would log another error if it read a file that is partly written.
+            // Replace the file atomically, since reading a partial write would log an extra error.
             let staged = files.chain.with_extension("new");
             fs::write(&staged, chain).unwrap();
             fs::rename(&staged, &files.chain).unwrap();
@@ -242,7 +241,7 @@ fn reload_logs_each_failure_and_recovery() {
     }
 }
 
-/// A running node also reloads the join token and the token of the management port.
+/// Reloading also picks up a new join token and management token.
 #[test]
 fn reload_applies_changed_tokens() {
     const OLD: &str = "8d6bff1b2c0e4a7f93";

@@ -1,5 +1,6 @@
-//! Certificate files change while brokers run. The scenarios in `simulations/rotation` also wait
-//! until the old certificates expire.
+//! Tests replacing certificate files under running brokers.
+//!
+//! The scenarios in `simulations/rotation` go further and wait for the old certificates to expire.
 
 use std::fs;
 use std::net::{IpAddr, Ipv4Addr};
@@ -36,7 +37,7 @@ fn params(name: &str) -> CertificateParams {
     params
 }
 
-/// Files that all brokers share, like a Secret that is mounted into all of them.
+/// Certificate files shared by all brokers, like a mounted Kubernetes Secret.
 struct MountedSecret<'a> {
     fixture: &'a BrokerFixture,
 }
@@ -52,7 +53,7 @@ impl MountedSecret<'_> {
         }
     }
 
-    /// Replaces the files of these brokers by one new certificate.
+    /// Installs one new shared certificate on these brokers.
     fn replace(&self, ids: &[usize], issuer: &TestCa, contents: ChainFile) {
         let mut params = params("zeebe");
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
@@ -88,8 +89,8 @@ impl MountedSecret<'_> {
     }
 }
 
-/// Waits until all brokers present the certificate in their files, and trust only the certificates
-/// in their files.
+/// Waits until every broker presents the certificate in its files and has stopped trusting anything
+/// that was removed from them.
 fn wait_for_rotation(brokers: &[BrokerProcess]) {
     wait_until("the rotation is complete", TIMEOUT, || {
         brokers.iter().try_for_each(|broker| {
@@ -107,7 +108,8 @@ fn wait_for_rotation(brokers: &[BrokerProcess]) {
     });
 }
 
-/// Checks that no member was lost. A busy machine may cause a suspicion.
+/// Asserts that no member died or left. Suspicions are tolerated, since a busy machine can cause
+/// them.
 fn assert_no_member_lost(brokers: &[BrokerProcess]) {
     for broker in brokers {
         wait_for_view(&[broker], &alive(0..3));
@@ -118,7 +120,7 @@ fn assert_no_member_lost(brokers: &[BrokerProcess]) {
     }
 }
 
-/// One Secret has either only the new certificate, or the certificate and a new CA.
+/// The updated Secret contains either just the new certificate, or the certificate and a new CA.
 #[test]
 fn simultaneous_certificate_rotation_loses_no_member() {
     let old = TestCa::new("old");
@@ -138,7 +140,8 @@ fn simultaneous_certificate_rotation_loses_no_member() {
     }
 }
 
-/// CAs such as Let's Encrypt use several intermediate certificates, and the root is in no file.
+/// CAs such as Let's Encrypt rotate between several intermediates, and none of the files contain
+/// the root.
 #[test]
 fn rotation_to_new_intermediate_ca_succeeds() {
     let root = TestCa::new("root");
@@ -147,7 +150,7 @@ fn rotation_to_new_intermediate_ca_succeeds() {
     let secret = MountedSecret { fixture: &fixture };
     secret.replace(&[0, 1, 2], &one, ChainFile::WithCa);
     let brokers = secret.start_cluster();
-    // The files change one after the other. The first brokers wait for the last one.
+    // Update the brokers one at a time. The earlier ones wait for the last.
     for (id, broker) in brokers.iter().enumerate() {
         secret.replace(&[id], &two, ChainFile::WithCa);
         wait_until("the files are read", TIMEOUT, || {
@@ -163,8 +166,8 @@ fn rotation_to_new_intermediate_ca_succeeds() {
     assert_no_member_lost(&brokers);
 }
 
-/// The broker trusts no member that presents the old certificate. The other members announce their
-/// next certificates, so it does not give up.
+/// The restarted broker distrusts every member that still presents the old certificate, but keeps
+/// trying because they announce their next one.
 #[test]
 fn daemon_restarted_during_ca_rotation_rejoins() {
     let old = TestCa::new("old");
@@ -199,8 +202,8 @@ fn daemon_restarted_during_ca_rotation_rejoins() {
     wait_for_view(&brokers.iter().collect::<Vec<_>>(), &alive(0..3));
 }
 
-/// The key of a CA has leaked, and an intruder has joined with a certificate of this CA. It is
-/// excluded as soon as an operator ends the trust.
+/// An intruder has joined using a leaked CA key, and must be expelled as soon as the operator stops
+/// trusting that CA.
 #[test]
 fn reload_with_no_overlap_flag_distrusts_old_ca() {
     let leaked = TestCa::new("leaked");

@@ -1,5 +1,6 @@
-//! With `clientAuth: required`, a contact point refuses a joiner's certificate with a TLS alert.
-//! The joiner should still be able to tell its operator what to do.
+//! Tests that a joiner can still tell its operator what to do when all it receives is a TLS alert.
+//!
+//! This is how a contact point with `clientAuth: required` refuses a certificate.
 
 use std::fs;
 
@@ -96,8 +97,8 @@ fn joiner_refused_by_alert_exits_with_remedy_and_correlation_id() {
     }
 }
 
-/// The contact point lists a certificate for the joiner's CA that isn't valid yet, which TLS
-/// reports as expired.
+/// The contact point's copy of the joiner's CA certificate isn't valid yet, which TLS reports as
+/// expired.
 #[test]
 fn doctor_does_not_guess_clock_direction_from_an_alert() {
     let ca_key = KeyPair::generate().unwrap();

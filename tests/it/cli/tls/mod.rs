@@ -1,4 +1,4 @@
-//! Tests of TLS between broker processes, including certificate rotation and revocation.
+//! Tests TLS between broker processes, including certificate rotation and revocation.
 
 mod cert_reload;
 mod cert_rotation;
@@ -7,7 +7,7 @@ mod mode_mismatch;
 mod openssl;
 mod openssl_recipes;
 mod revocation;
-// Each broker has its own loopback address.
+// Needs a separate loopback address for each broker.
 #[cfg(target_os = "linux")]
 mod rolling_migration;
 mod secrets;

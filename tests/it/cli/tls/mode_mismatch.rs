@@ -1,5 +1,7 @@
-//! All members of a cluster use TLS, or none does. A node that differs ends with exit code 4, and
-//! both sides report `SecurityMismatch`.
+//! Tests that TLS is all or nothing.
+//!
+//! A node whose TLS setting differs from the cluster's must exit with code 4, and both sides must
+//! report `SecurityMismatch`.
 
 use std::process::Command;
 
@@ -50,8 +52,8 @@ const fn mismatch(has_tls: bool) -> &'static str {
     }
 }
 
-/// Expects exit code 4 and an error with the remedy. The scenarios in `simulations/admission` check
-/// in virtual time that the node stops promptly.
+/// Expects exit code 4 and an error that includes the remedy. The scenarios in
+/// `simulations/admission` check that the node stops promptly.
 fn expect_refused(broker: &mut BrokerProcess) {
     let status = broker.wait();
     let log = broker.process.stderr();
@@ -106,7 +108,7 @@ fn doctor_does_not_call_timeout_a_refusal() {
     );
 }
 
-/// A node that tries again has no last line. Therefore its log has the remedy, once.
+/// A node that keeps retrying never prints a final error, so it logs the remedy once instead.
 #[test]
 fn retrying_joiner_logs_remedy_once() {
     let fixture = BrokerFixture::new(2);
@@ -143,8 +145,8 @@ fn retrying_joiner_logs_remedy_once() {
     );
 }
 
-/// This is the most common mistake with openssl recipes whose questions are answered with Enter.
-/// The chain files lack the CA, and all certificates have the same name.
+/// Covers the most common mistake when following an openssl recipe and accepting every default: the
+/// chain files omit the CA, and all certificates have the same name.
 #[test]
 fn missing_ca_is_reported_at_both_ends() {
     if !require("openssl") {
@@ -176,7 +178,7 @@ fn missing_ca_is_reported_at_both_ends() {
             trusted: None,
         })
     };
-    // The contact point dials no other node. Otherwise it would be refused and end.
+    // Don't let the contact point dial anyone, or it would be refused and exit.
     let contact = fixture.start_with(0, &security(0), &[]);
     wait_for_view(&[&contact], &alive([0]));
     let trusting = match security(1) {
@@ -231,9 +233,9 @@ fn missing_ca_is_reported_at_both_ends() {
     }
 }
 
-/// The certificate has a host name, but the node advertises an IP address. Other nodes expect the
-/// advertised name in the certificate.
-// Only Linux has loopback addresses besides 127.0.0.1 by default.
+/// The certificate is for a hostname but the node advertises an IP address, which is what its peers
+/// will expect to find in the certificate.
+// By default, only Linux has loopback addresses other than 127.0.0.1.
 #[cfg(target_os = "linux")]
 #[test]
 fn certificate_without_advertised_name_warns() {

@@ -1,4 +1,4 @@
-//! Tests of a node's TLS with `openssl s_client`.
+//! Tests a node's TLS listener against `openssl s_client`.
 
 use std::fs;
 use std::io::{Read, Write};

@@ -1,5 +1,5 @@
-//! Clusters with the files of published openssl recipes. The brokers need nothing but these files
-//! and environment variables.
+//! Tests that brokers can form a cluster using only environment variables and the files from
+//! published openssl recipes.
 
 use crate::cli::fixture::{BrokerFixture, BrokerSecurity, alive, wait_for_view};
 use crate::tls::openssl_recipes::{CertForm, NodeCertFiles, OpensslRecipe, RootCertLocation};
@@ -54,7 +54,7 @@ fn check_zeebe_recipe(form: CertForm) {
     wait_for_view(&brokers.iter().collect::<Vec<_>>(), &alive(0..3));
 }
 
-/// The commands are from Cribl's blog, for a leader and two workers that share a certificate.
+/// Follows the commands on Cribl's blog, with a leader and two workers that share a certificate.
 #[test]
 fn cluster_forms_with_cribl_openssl_recipe() {
     for root in [RootCertLocation::InChainFile, RootCertLocation::Separate] {

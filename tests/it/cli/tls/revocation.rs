@@ -1,5 +1,5 @@
-//! A certificate has leaked. Every broker refuses it soon after it is in the revocation file, and
-//! also after a restart.
+//! Tests that every broker refuses a leaked certificate soon after it's added to the revocation
+//! file, and still does after a restart.
 
 use std::fs::{self, OpenOptions};
 use std::io::Write;
@@ -13,7 +13,7 @@ use crate::cli::fixture::{
 use crate::support::{now, wait_until};
 use crate::tls::openssl_recipes::NodeCertFiles;
 
-/// The number of brokers. The last one is an attacker with the files of the broker before it.
+/// The number of brokers. The last is an attacker using the previous broker's files.
 const SIZE: usize = 4;
 
 fn start(fixture: &BrokerFixture, id: usize, security: &BrokerSecurity) -> BrokerProcess {
@@ -37,7 +37,7 @@ fn replace(current: &NodeCertFiles, replacement: &NodeCertFiles) {
     fs::copy(&replacement.chain, &current.chain).unwrap();
 }
 
-/// Waits until each of the first two brokers sees only the other one as alive.
+/// Waits until brokers 0 and 1 are the only live members in each other's views.
 fn until_refused(brokers: &[BrokerProcess]) {
     for broker in &brokers[..2] {
         wait_until("the certificate is refused", TIMEOUT, || {
@@ -95,7 +95,7 @@ fn revoked_certificate_stays_refused_after_restart() {
     );
     until_refused(&brokers);
 
-    // The owner of the certificate rejoins as soon as it has another one.
+    // The rightful owner rejoins as soon as it has a new certificate.
     replace(&own, &issue("new"));
     wait_for_view(&[&brokers[2]], &all_but(0..SIZE, 3, "dead"));
     brokers[2].signal("TERM");
@@ -112,14 +112,14 @@ fn revoked_certificate_stays_refused_after_restart() {
     let (code, log) = exit_code(&mut brokers[3]);
     assert_eq!(code, Some(4));
     assert!(log.contains("CertificateRevoked"), "{log}");
-    // If a node has this file, it does not even start with the certificate.
+    // A node won't even start if its own certificate is in its revocation file.
     brokers[2] = start(&fixture, 2, &security[3]);
     let (code, log) = exit_code(&mut brokers[2]);
     assert_eq!(code, Some(3));
     assert!(log.contains("is revoked"), "{log}");
 
-    // If the file is damaged, the earlier revocations stay valid. No broker starts with such a
-    // file.
+    // If the file is corrupted, running brokers keep the earlier revocations and new brokers refuse
+    // to start.
     let mut open = OpenOptions::new().append(true).open(&revoked).unwrap();
     open.write_all(b"0123456789abcdef\n").unwrap();
     drop(open);

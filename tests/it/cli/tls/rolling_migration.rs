@@ -1,5 +1,5 @@
-//! A cluster changes from plaintext to TLS and back, one broker after the other, as orchestrators
-//! do it.
+//! Tests migrating a cluster from plaintext to TLS and back, one broker at a time, as an
+//! orchestrator would.
 
 use std::net::{IpAddr, Ipv4Addr};
 use std::time::Duration;
@@ -17,8 +17,8 @@ use crate::transport::packet_capture::tcpdump::Tcpdump;
 
 const SIZE: usize = 3;
 
-/// Starts broker `id` at its own address, so that a capture shows the sender of each packet. It is
-/// ready when it knows all others.
+/// Starts broker `id` on its own address so that captured packets can be attributed to it. It
+/// becomes ready once it knows all the other brokers.
 fn start(
     fixture: &BrokerFixture,
     id: usize,
@@ -63,8 +63,7 @@ fn until_ready(fixture: &BrokerFixture, id: usize) {
     wait_until(&format!("{id} is ready"), TIMEOUT, || is_ready(fixture, id));
 }
 
-/// Pods are replaced from the last to the first, and each must be ready before the next one is
-/// replaced.
+/// Pods are replaced in reverse order, and each must be ready before moving on to the next.
 #[test]
 fn rolling_update_to_tls_sends_no_plaintext() {
     let fixture = BrokerFixture::new(u16::try_from(SIZE).unwrap());
@@ -95,9 +94,10 @@ fn rolling_update_to_tls_sends_no_plaintext() {
     assert!(now().saturating_since(last_restart) < Duration::from_secs(20));
 }
 
-/// Checks that the brokers from `first` on have sent only TLS records, datagrams with a MAC, and
-/// the fixed refusal of plaintext dialers. `packet_capture::cluster` shows that such a check finds
-/// plaintext.
+/// Asserts that brokers numbered `first` and up sent nothing but TLS records, datagrams with a MAC
+/// and the fixed refusal for plaintext dialers.
+///
+/// `packet_capture::cluster` demonstrates that this kind of check does catch plaintext.
 fn assert_no_plaintext(capture: &PacketCapture, first: usize) {
     let have_tls: Vec<IpAddr> = (first..SIZE).map(address).collect();
     let refusal = Frame::Refused {
@@ -121,8 +121,8 @@ fn assert_no_plaintext(capture: &PacketCapture, first: usize) {
     }
 }
 
-/// TLS is dropped only with an explicit setting, because a broker whose switch was forgotten must
-/// not serve alone.
+/// Leaving TLS requires an explicit setting, so that a broker whose TLS switch was merely forgotten
+/// doesn't start serving on its own.
 #[test]
 fn rolling_update_to_plaintext_needs_explicit_setting() {
     let fixture = BrokerFixture::new(u16::try_from(SIZE).unwrap());

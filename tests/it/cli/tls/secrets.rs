@@ -1,5 +1,4 @@
-//! Private keys and passwords can come from several sources. The tests check that a node never
-//! repeats any of them.
+//! Tests that a node never reveals a private key or password, whichever way it was supplied.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -22,11 +21,11 @@ const DECODED_TOKEN: &str = "planted join token 161803";
 const WRONG_TOKEN: &str = "planted-wrong-token-314159";
 const WRONG_PASSWORD: &str = "planted-wrong-password-42";
 
-/// Three brokers form a cluster. Their keys come from a key store, an encrypted key file, and texts
-/// in the environment. Then the test searches everything that they have printed, served or sent for
-/// these secrets. The logs have the highest level and both formats. The search includes the output
-/// of the command line for the same configuration and for a wrong one, and every packet if tcpdump
-/// is installed.
+/// Forms a cluster of three brokers, whose keys come from a key store, an encrypted key file and
+/// environment variables, then searches everything they printed, served or sent for those secrets.
+///
+/// The search covers logs in both formats at the most verbose level, CLI output for both valid and
+/// invalid configurations, and every packet if tcpdump is installed.
 #[test]
 fn secrets_never_appear_in_output_or_traffic() {
     if !require("openssl") {
@@ -137,7 +136,7 @@ fn secrets_never_appear_in_output_or_traffic() {
     }
 }
 
-/// Searches every packet of a capture, which must have datagrams and streams.
+/// Searches a packet capture for secrets. The capture must contain both datagrams and streams.
 fn assert_none_was_sent(sent: &[u8], secrets: &[Vec<u8>]) {
     let capture = PacketCapture::parse(sent).unwrap();
     assert!(!capture.datagrams.is_empty() && !capture.streams.is_empty());
@@ -147,7 +146,7 @@ fn assert_none_was_sent(sent: &[u8], secrets: &[Vec<u8>]) {
     }
 }
 
-/// Sets the join token in a file, in a contact point, or as its own setting.
+/// Supplies the join token through a file, a contact point or its own setting, depending on `id`.
 fn plant_token(id: usize, fixture: &BrokerFixture, variables: &mut Vec<(&str, String)>) {
     match id {
         0 => {
@@ -203,7 +202,7 @@ fn read(path: &Path) -> String {
     fs::read_to_string(path).unwrap()
 }
 
-/// Packs the certificate and its key with openssl.
+/// Bundles the certificate and its key into a PKCS#12 key store using openssl.
 fn key_store(files: &NodeCertFiles) -> PathBuf {
     let store = files.key.with_extension("p12");
     openssl(
@@ -250,8 +249,7 @@ fn openssl(command: &[&str], options: &[(&str, &str)]) {
     assert!(output.status.success(), "{command:?}: {text}");
 }
 
-/// Returns the secret part of a P-256 key in PKCS#8, which is 32 bytes in the middle (RFC 5915,
-/// section 3).
+/// Extracts the 32-byte private scalar from a PKCS#8 P-256 key (RFC 5915, section 3).
 fn private_scalar(path: &Path) -> Vec<u8> {
     let key = PrivateKeyDer::from_pem_file(path).unwrap();
     let der = key.secret_der();
@@ -261,7 +259,7 @@ fn private_scalar(path: &Path) -> Vec<u8> {
     der[secret..secret + 32].to_vec()
 }
 
-/// Returns the base64 lines of a key that are long enough to be unique.
+/// Returns the key's base64 lines, skipping any that are too short to be unique.
 fn lines_of_key(path: &Path) -> Vec<String> {
     let text = read(path);
     text.lines()

@@ -1,5 +1,5 @@
-//! Makes one connection with the real handshake code. One end presents certificates, and the other
-//! verifies them. Returns the result at both ends.
+//! Runs a single handshake using the production code, with one end presenting certificates and the
+//! other verifying them, and reports what each end saw.
 
 use std::io;
 use std::sync::Arc;
@@ -25,22 +25,22 @@ use tokio::net::TcpStream;
 use tokio::sync::mpsc;
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
-/// The end that presents certificates. It can be the dialer or the listener.
+/// The end that presents certificates, which can be either the dialer or the listener.
 pub(crate) enum CertPresenter {
-    /// A file that is sent unchanged, with any key and without any check. A malicious or careless
-    /// program can do this.
+    /// Sends a chain file as is, with any key and no validation, as a malicious or careless program
+    /// might.
     Files {
         server: Arc<ServerConfig>,
         client: Arc<ClientConfig>,
     },
-    /// A node.
+    /// Presents certificates the way a real node does.
     Node(TlsContext),
 }
 
-/// The result at both ends.
+/// What each end of the handshake saw.
 #[derive(Debug)]
 pub(crate) struct HandshakeOutcome {
-    /// The reason for the refusal in the verifier's log, and the code of the refusal.
+    /// The reason that the verifier logs for refusing, and the refusal code.
     pub(crate) refused: Option<(&'static str, RefusalCode)>,
     /// The code that the presenter derived from the alert.
     pub(crate) received: Option<RefusalCode>,
@@ -71,7 +71,7 @@ impl CertPresenter {
         }
     }
 
-    /// Accepts one connection. Returns the code that it has received.
+    /// Accepts one connection and returns the refusal code received, if any.
     async fn accept(self, listener: &ClusterListener) -> Option<RefusalCode> {
         let stream = listener.accept().await.unwrap().stream;
         match self {
@@ -89,7 +89,7 @@ impl CertPresenter {
         }
     }
 
-    /// Dials. Returns the code that it has received.
+    /// Dials `addr` and returns the refusal code received, if any.
     async fn dial(self, addr: std::net::SocketAddr) -> Option<RefusalCode> {
         match self {
             Self::Files { client, .. } => {
@@ -108,7 +108,7 @@ impl CertPresenter {
     }
 }
 
-/// Connects a verifier and a presenter. `role` is the role of the presenter.
+/// Runs a handshake between a verifier and a presenter, with the presenter in the given `role`.
 pub(crate) async fn handshake(
     verifier: &TlsContext,
     presenter: CertPresenter,
@@ -150,7 +150,7 @@ async fn dial(addr: std::net::SocketAddr, trust: TlsContext) -> Result<SecuredSt
     .await
 }
 
-/// Closes an accepted connection, so that the presenter reads to the end of its stream.
+/// Closes the connection if it was accepted, so that the presenter sees EOF.
 fn drop_secured(
     result: Result<SecuredStream, LinkError>,
 ) -> Result<(), (&'static str, RefusalCode)> {
@@ -163,8 +163,8 @@ fn drop_secured(
     };
     let source = error.source.as_ref().and_then(io::Error::get_ref);
     let cause = source.and_then(|source| match error.code {
-        // The file has a trusted certificate after the end of its path. No node presents it in this
-        // way.
+        // The file contains a trusted certificate beyond the end of its path, which a real node
+        // would never send.
         RefusalCode::CertificateOutdated => source.source()?.downcast_ref::<VerifyError>(),
         _ => source.downcast_ref(),
     });
@@ -176,12 +176,12 @@ fn drop_secured(
     Err((reason, error.code))
 }
 
-/// Returns the refusal that a program without Phalanx reads after the handshake, if there is one.
+/// Reads from a plain TLS stream after the handshake and returns the refusal, if any.
 async fn read_raw_refusal(mut stream: impl AsyncRead + Unpin) -> Option<RefusalCode> {
     let mut bytes = Vec::new();
     match stream.read_to_end(&mut bytes).await {
-        // The verifier closes the connection. If it has not read our session tickets, the system
-        // resets the connection.
+        // The verifier closes the connection, which shows up as a reset if it hasn't read our
+        // session tickets.
         Err(error)
             if matches!(
                 error.kind(),
@@ -196,7 +196,7 @@ async fn read_raw_refusal(mut stream: impl AsyncRead + Unpin) -> Option<RefusalC
     }
 }
 
-/// Returns the refusal that a node reads first, if there is one.
+/// Reads from the connection as a node would and returns the refusal, if any.
 async fn read_link_refusal(secured: SecuredStream) -> Option<RefusalCode> {
     let (sender, mut events) = mpsc::channel(1);
     let (_handle, task) = link::open(secured.stream, (), sender);
@@ -221,7 +221,7 @@ fn provider() -> Arc<CryptoProvider> {
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 
-/// A verifier that accepts every certificate, because the test checks only the other end.
+/// Accepts any certificate, for tests that are only interested in the other end's verdict.
 #[derive(Debug)]
 pub(crate) struct AcceptAnyServerCert;
 

@@ -36,7 +36,7 @@ impl TimeProvider for FixedClock {
     }
 }
 
-/// Returns the same node with its clock stopped at `now`.
+/// Returns a copy of `context` with its clock stopped at `now`.
 pub(crate) fn with_clock_at(context: &TlsContext, now: Timestamp) -> TlsContext {
     let now = UnixTime::since_unix_epoch(Duration::from_secs(now.as_secs()));
     context.with_runtime(Arc::new(FixedClock(now)), None)
@@ -133,7 +133,7 @@ impl CertCorpus {
         files.iter().flat_map(|file| self.read(file)).collect()
     }
 
-    /// Returns a file with the contents of all these files, or `None` if the list is empty.
+    /// Concatenates `files` into a temporary file, or returns `None` if there are none.
     pub(crate) fn join(&self, files: &[String]) -> Option<NamedTempFile> {
         if files.is_empty() {
             return None;
@@ -153,11 +153,11 @@ impl CertCase {
         self.key.as_deref().expect("the case has a key")
     }
 
-    /// Returns the identity rules of the verifier.
+    /// Returns the verifier's identity rules.
     ///
-    /// A system root signs certificates for anybody. Therefore a verifier that trusts one must have
-    /// a rule, or a contact point that the certificate names. One case has neither, and gets the
-    /// rule that fits its certificate.
+    /// System roots sign certificates for anybody, so a verifier that trusts one needs either a
+    /// rule or a contact point named in the certificate. The one case that has neither is given a
+    /// rule matching its certificate.
     pub(crate) fn identity(&self) -> PeerIdentityConfig {
         let mut rules = PeerIdentityConfig {
             common_name: self.identity.cn.clone(),
@@ -172,7 +172,7 @@ impl CertCase {
         rules
     }
 
-    /// Returns whether the case is about validity dates. Certificates in all other cases never
+    /// Returns `true` if the case tests validity dates. The certificates in all other cases never
     /// expire.
     pub(crate) fn depends_on_time(&self) -> bool {
         self.group == "dates" || ["expired", "not-yet-valid"].contains(&self.reason.as_str())
@@ -182,8 +182,8 @@ impl CertCase {
         self.identity() != PeerIdentityConfig::default()
     }
 
-    /// Returns the roles in which the certificate is presented. These are both roles, unless the
-    /// case tests the role.
+    /// Returns the roles to present the certificate in, which is both unless the case is specific
+    /// to one.
     pub(crate) fn roles(&self) -> &'static [PeerRole] {
         match (self.group.as_str(), self.presents.as_deref()) {
             ("usage", Some("client")) => &[PeerRole::Client],

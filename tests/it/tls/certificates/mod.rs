@@ -1,13 +1,14 @@
 //! Runs the certificate corpus in `tests/certs/corpus` against the real loader and verifier.
 //!
-//! * `handshake` cases run over TLS 1.3 on loopback sockets, with the real handshake code. First
-//!   the dialer verifies a server that sends its file unchanged. Then the listener verifies a
-//!   client, which is a node if a node starts with these files. The refused end must receive the
-//!   matching alert.
-//! * `load` cases test the loader, and `verify` cases only the verifier, at the time in the case.
+//! * `handshake` cases use the production handshake code, over TLS 1.3 on loopback sockets. First
+//!   the dialer verifies a server that sends its chain file as is. Then the listener verifies a
+//!   client, which is a real node whenever one can start with those files. A refused peer must
+//!   receive the matching alert.
+//! * `load` cases test the loader.
+//! * `verify` cases test the verifier alone, at the time given in the case.
 //!
-//! Cases are verified at the fixed time in the manifest, so the files never expire. To add a case,
-//! edit and run `tests/certs/generate.sh`.
+//! Verification uses the manifest's fixed time, so the files never expire. To add a case, edit and
+//! run `tests/certs/generate.sh`.
 
 pub(crate) mod handshake;
 pub(crate) mod manifest;
@@ -55,7 +56,7 @@ async fn certificate_corpus_matches_expected_results() {
     assert_eq!(counts.total(), corpus.cases().len());
 }
 
-/// A resumed handshake would skip the verifier, and therefore ignore every change of trust.
+/// A resumed handshake would skip the verifier and so ignore any change in trust.
 #[tokio::test(start_paused = true)]
 async fn tls_session_resumption_is_disabled() {
     let (verifier, peer) = two_nodes_of_one_ca();
@@ -78,17 +79,18 @@ async fn tls_session_resumption_is_disabled() {
     }
 }
 
-/// The numbers of cases, by the way in which they ran.
+/// Counts how the cases were run.
 #[derive(Debug, Default)]
 struct CertCaseCounts {
     handshakes: usize,
-    /// The connections for these cases, in both roles, with nodes and with plain files.
+    /// The connections made for the handshake cases, covering both roles and both kinds of
+    /// presenter.
     connections: usize,
-    /// The connections that were refused.
+    /// How many of those connections were refused.
     refusals: usize,
     loads: usize,
     verified_alone: usize,
-    /// The handshakes that were also checked with the command.
+    /// How many handshake cases were also checked with the CLI.
     commands: usize,
 }
 
@@ -122,7 +124,7 @@ async fn run_handshake(
 ) -> Result<(), String> {
     let verifier = load_verifier(corpus, case)?;
     counts.handshakes += 1;
-    // The other node verifies this one as well, so this node trusts that node's certificates.
+    // The presenting node verifies its peer too, so it has to trust the verifier's certificates.
     let mut files = own_files(corpus, case.chain(), case.key());
     let verifier_chain = corpus.join(std::slice::from_ref(
         case.own_chain.as_ref().expect("own_chain"),
@@ -130,8 +132,8 @@ async fn run_handshake(
     files.trusted_certificates = verifier_chain.as_ref().map(|file| file.path().to_owned());
     let node = corpus.load(&files).ok().map(CertPresenter::Node);
     let files = || CertPresenter::from_files(&corpus.read(case.chain()), &corpus.read(case.key()));
-    // A server sends its file unchanged. A client is a node, which sends the path that it has
-    // verified.
+    // As a server, send the file as is. As a client, act like a node, which sends only the path
+    // that it has verified.
     let presenters = [files(), node.unwrap_or_else(files)];
     for (role, presenter) in case.roles().iter().zip(presenters) {
         let outcome = handshake(&verifier, presenter, *role).await;
@@ -139,8 +141,8 @@ async fn run_handshake(
         counts.refusals += usize::from(outcome.refused.is_some());
         check_outcome(case, &outcome).map_err(|found| format!("as {role}: {found}"))?;
     }
-    // A process costs much more than a single check, so only some cases use the command. It
-    // reads the real clock, which rules out the cases about dates.
+    // Spawning a process is far more expensive than a check, so only a sample of cases go through
+    // the CLI. It uses the real clock, which rules out the cases about dates.
     let is_plain = case.trust.len() == 1
         && case.system_roots.is_none()
         && !case.has_identity()
@@ -154,7 +156,7 @@ async fn run_handshake(
     Ok(())
 }
 
-/// Compares the output of `phalanx certs verify` with the expected result of the case.
+/// Checks that `phalanx certs verify` gives the expected result for a case.
 fn check_with_cli(corpus: &CertCorpus, case: &CertCase) -> Result<(), String> {
     let own = |file: &Option<String>| corpus.path(file.as_deref().expect("it is a handshake"));
     let output = Command::new(env!("CARGO_BIN_EXE_phalanx"))
@@ -166,7 +168,7 @@ fn check_with_cli(corpus: &CertCorpus, case: &CertCase) -> Result<(), String> {
         .output()
         .unwrap();
     if output.stdout.is_empty() && case.expect == ExpectedResult::Reject {
-        // The verifying node does not start with such files.
+        // The verifying node wouldn't start with these files either.
         return Ok(());
     }
     let output_json: serde_json::Value = serde_json::from_slice(&output.stdout)
@@ -198,9 +200,10 @@ fn check_outcome(case: &CertCase, outcome: &HandshakeOutcome) -> Result<(), Stri
     }
 }
 
-/// Returns the verifying node. It starts with the files of the case. If it does not start because
-/// of the error that the case tests, it gets its own credentials, and trusts the certificates in
-/// these files.
+/// Loads the verifying node from the case's files.
+///
+/// If loading fails with the very error under test, the node is given fresh credentials instead and
+/// only trusts the certificates in those files.
 fn load_verifier(corpus: &CertCorpus, case: &CertCase) -> Result<TlsContext, String> {
     let (options, _extra) = verifier_files(corpus, case);
     match corpus.load(&options) {
@@ -217,7 +220,7 @@ fn load_verifier(corpus: &CertCorpus, case: &CertCase) -> Result<TlsContext, Str
     }
 }
 
-/// Returns a node with certificates that do not belong to the case. It trusts `anchors`.
+/// Returns a node that trusts `anchors` but whose own certificate is unrelated to the case.
 fn verifier_trusting(corpus: &CertCorpus, anchors: &[String]) -> TlsContext {
     let directory = tempfile::tempdir().unwrap();
     let files = DevCertificates::new(corpus.now())
@@ -234,7 +237,6 @@ fn verifier_trusting(corpus: &CertCorpus, anchors: &[String]) -> TlsContext {
     corpus.with_fixed_clock(&TlsContext::from_pem(&pem, corpus.now()).unwrap().0)
 }
 
-/// Returns two nodes of one cluster.
 fn two_nodes_of_one_ca() -> (TlsContext, TlsContext) {
     let directory = tempfile::tempdir().unwrap();
     let certificates = DevCertificates::new(now()).unwrap();
@@ -278,7 +280,7 @@ fn run_load(
     check(case, loaded.err().map(|error| error.reason()))
 }
 
-/// Checks that an error at the start is one line with the full path of the file.
+/// Checks that a startup error fits on one line and includes the file's absolute path.
 fn check_load_error_text(error: &CertLoadError) -> Result<(), String> {
     let text = error.to_string();
     let named = error
@@ -306,7 +308,7 @@ fn run_verify(
     check(case, verdict.err().map(|error| error.reason()))
 }
 
-/// Compares the result with the expected one. `None` means that the certificate was accepted.
+/// Checks a result against the case. A `reason` of `None` means that the certificate was accepted.
 fn check(case: &CertCase, reason: Option<&str>) -> Result<(), String> {
     let expected: Vec<&str> = match case.expect {
         ExpectedResult::Accept => Vec::new(),
@@ -326,8 +328,8 @@ fn expect_reason(reason: Option<&str>, expected: &[&str]) -> Result<(), String> 
     }
 }
 
-/// Returns the files of the verifying node in a case. One of them exists only as long as the second
-/// value.
+/// Returns the verifier's TLS settings for a case, plus a temporary file that must be kept alive
+/// while they're in use.
 fn verifier_files(corpus: &CertCorpus, case: &CertCase) -> (TlsConfig, Option<NamedTempFile>) {
     let mut options = own_files(
         corpus,
@@ -353,8 +355,8 @@ fn own_files(corpus: &CertCorpus, chain: &str, key: &str) -> TlsConfig {
     }
 }
 
-/// One of this number of handshakes is also checked with the command.
+/// One handshake case in this many is also checked with the CLI.
 const COMMAND_EVERY: usize = 15;
-/// A stolen certificate. Only a signature could show that its user does not have the key, and a
-/// file has no signature.
+/// The case with a stolen certificate. The CLI can't detect this from a file, since only a
+/// signature would reveal that the key is missing.
 const STOLEN_CERT_CASE: &str = "shared-stolen-cert";

@@ -1,9 +1,11 @@
-//! The traffic of a cluster of three nodes, from the first packet until the last node has left.
+//! Inspects a three-node cluster's traffic, from the first packet until the last node has left.
 //!
-//! With TLS, every TCP stream begins with a TLS handshake record in both directions. Every datagram
-//! has a MAC and the format in `docs/reference/protocol.md`, whose messages have no field for
-//! application bytes. The same check of a cluster without TLS finds neither, which shows that the
-//! check works. The tests run on the real clock, because tcpdump sees only real sockets.
+//! With TLS, every TCP stream must start with a TLS handshake record in both directions. Every
+//! datagram must carry a MAC and follow the format in `docs/reference/protocol.md`, which has no
+//! room for application data. To prove that the check works, it's also run on a plaintext cluster,
+//! where it must find neither handshakes nor MACs.
+//!
+//! tcpdump only sees real sockets, so these tests run in real time.
 
 use std::time::Duration;
 
@@ -19,8 +21,7 @@ use crate::support::{NodeFixture, free_ports};
 use crate::tls::openssl_recipes::OpensslRecipe;
 use phalanx_node::AdminHandle;
 
-/// The metadata of a node reach all others, and its messages reach their recipients. The capture
-/// shows neither.
+/// Metadata and messages must reach their recipients without appearing in the capture.
 #[tokio::test]
 async fn tls_cluster_sends_no_plaintext_payloads() {
     let Some(recipe) = OpensslRecipe::chain_files() else {
@@ -32,7 +33,7 @@ async fn tls_cluster_sends_no_plaintext_payloads() {
     }
 }
 
-/// With QUIC, datagrams carry the messages between members.
+/// With QUIC, messages between members travel in datagrams.
 #[tokio::test]
 async fn quic_cluster_sends_no_plaintext_payloads() {
     let Some(recipe) = OpensslRecipe::chain_files() else {
@@ -49,8 +50,8 @@ async fn quic_cluster_sends_no_plaintext_payloads() {
         .iter()
         .map(|captured| &captured.payload)
         .partition(|payload| datagram::parse(payload).is_ok_and(|it| it.tag.is_some()));
-    // Each of three pairs has made a handshake. Its datagrams must have at least this length (RFC
-    // 9000).
+    // Each of the three pairs has completed a handshake, whose datagrams must be at least this long
+    // (RFC 9000).
     let long = quic.iter().filter(|payload| payload.len() >= 1_200);
     assert!(long.count() >= 6 && !gossip.is_empty());
 }
@@ -70,19 +71,18 @@ async fn plaintext_cluster_traffic_is_readable() {
     }
 }
 
-/// The metadata of each node.
+/// The metadata value that every node publishes.
 const METADATA: &[u8] = b"planted in the metadata";
 
 fn contains(bytes: &[u8], needle: &[u8]) -> bool {
     bytes.windows(needle.len()).any(|window| window == needle)
 }
 
-/// Checks that nothing in a cluster's traffic is readable except the data that gossip shows by
-/// design.
+/// Asserts that nothing in the traffic is readable apart from what gossip exposes by design.
 pub(super) fn assert_tls(capture: &PacketCapture) {
     let prefixes = stream_prefixes(capture);
-    // Each of two joiners dials its contact point, and the contact point dials it back. Each pair
-    // has one connection for messages. Each connection has two streams.
+    // Both joiners dial their contact point and are dialed back, and each pair has a messaging
+    // connection. That makes seven connections with two directions each.
     assert!(prefixes.len() >= 14, "{:?}", capture.streams);
     for head in prefixes {
         assert!(head.starts_with(&TLS_HANDSHAKE), "{head:x?}");
@@ -97,7 +97,7 @@ pub(super) fn assert_tls(capture: &PacketCapture) {
     }
 }
 
-/// Checks that the same check finds readable data without TLS.
+/// Asserts the opposite for a plaintext cluster, to show that the check can tell the difference.
 pub(super) fn assert_plain(capture: &PacketCapture) {
     let prefixes = stream_prefixes(capture);
     assert!(!prefixes.is_empty() && !prefixes.iter().any(|head| head.starts_with(&TLS_HANDSHAKE)));
@@ -107,7 +107,7 @@ pub(super) fn assert_plain(capture: &PacketCapture) {
     }
 }
 
-/// Returns the first bytes of each stream. Streams without bytes are left out.
+/// Returns the first bytes of each non-empty stream.
 fn stream_prefixes(capture: &PacketCapture) -> Vec<&[u8]> {
     capture
         .streams
@@ -117,13 +117,13 @@ fn stream_prefixes(capture: &PacketCapture) -> Vec<&[u8]> {
         .collect()
 }
 
-/// Runs three nodes in this process, and captures their traffic from before the first start until
-/// after the last node has left.
+/// Runs three in-process nodes and captures their traffic, from before the first one starts until
+/// the last has left.
 async fn capture_of_nodes(
     recipe: Option<&OpensslRecipe>,
     transport: Transport,
 ) -> Option<(PacketCapture, Vec<u8>)> {
-    // The port after each node's port is for QUIC.
+    // Each node also uses the next port for QUIC.
     let ports = free_ports(7);
     let contacts: Vec<String> = ports
         .clone()
@@ -163,7 +163,7 @@ async fn capture_of_nodes(
     Some(tcpdump.finish_with_file())
 }
 
-/// Sends a request from every node to every other one, and opens a stream to it.
+/// Sends a request and opens a stream from every node to every other.
 async fn exchange_messages(nodes: &[Node]) {
     let ids: Vec<_> = nodes.iter().map(|node| node.id().clone()).collect();
     let _handlers: Vec<_> = nodes
@@ -198,7 +198,7 @@ async fn exchange_messages(nodes: &[Node]) {
     }
 }
 
-/// Waits until `node` knows this number of members, itself included.
+/// Waits until `node` knows `count` members, including itself.
 async fn until_members(node: &Node, count: usize) {
     let mut events = node.events();
     let satisfied = async {
@@ -210,7 +210,7 @@ async fn until_members(node: &Node, count: usize) {
     assert!(outcome.is_ok(), "it knows only {:#?}", node.members());
 }
 
-/// Waits until `node` knows the metadata of every member.
+/// Waits until `node` has every member's metadata.
 async fn until_metadata_propagated(node: &Node) {
     let mut events = node.events();
     let is_known = |id: &MemberId| {
@@ -226,9 +226,9 @@ async fn until_metadata_propagated(node: &Node) {
     assert!(outcome.is_ok(), "the metadata has not propagated");
 }
 
-/// The content of the messages between members.
+/// The payload that members send to each other.
 const SECRET: &str = "what members say to each other";
 const TIMEOUT: Duration = Duration::from_secs(30);
-/// The content type of a handshake, and the major version that all versions of TLS have (RFC 8446
+/// The handshake content type, followed by the major version shared by all TLS versions (RFC 8446
 /// §5.1).
 const TLS_HANDSHAKE: [u8; 2] = [0x16, 0x03];

@@ -1,4 +1,4 @@
-//! Tests of the network traffic that tcpdump captures.
+//! Uses tcpdump to check what nodes actually send over the network.
 
 mod cluster;
 pub(crate) mod pcap;
@@ -10,7 +10,7 @@ use std::net::{Ipv4Addr, TcpListener, TcpStream, UdpSocket};
 use self::tcpdump::Tcpdump;
 use crate::support::free_ports;
 
-/// This checks tcpdump and the parser together, with known traffic.
+/// Checks tcpdump and the parser together against known traffic.
 #[test]
 fn packet_capture_helper_records_known_udp_and_tcp_traffic() {
     let ports = free_ports(2);

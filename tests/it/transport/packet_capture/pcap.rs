@@ -1,11 +1,11 @@
-//! [`PacketCapture`]: the traffic on the loopback device while tcpdump was running.
+//! Parses tcpdump's captures of loopback traffic.
 
 use std::error::Error;
 use std::net::SocketAddr;
 
 use etherparse::{IpNumber, IpSlice, TcpSlice, UdpSlice};
 
-/// All datagrams, and the first bytes of all TCP connections that were opened during the capture.
+/// Every captured datagram, and the first bytes of every TCP connection opened during the capture.
 #[derive(Debug, Default)]
 pub(crate) struct PacketCapture {
     pub(crate) datagrams: Vec<CapturedDatagram>,
@@ -26,26 +26,26 @@ pub(crate) struct CapturedStream {
     pub(crate) target: SocketAddr,
     /// The sequence number of its first byte.
     first_seq: u32,
-    /// The first bytes, as far as they were sent in order.
+    /// The stream's first bytes, up to the first gap.
     pub(crate) head: Vec<u8>,
 }
 
-/// The most bytes of a stream that are kept.
+/// How many bytes to keep from each stream.
 const HEAD_LEN_MAX: usize = 64;
 
-// The lengths of the headers of a file and of a record (`pcap-savefile(5)`), and of Ethernet. Linux
-// uses Ethernet headers on its loopback device.
+// Header lengths for the file and its records (see `pcap-savefile(5)`), and for Ethernet, which
+// Linux also uses on loopback.
 const FILE_HEADER_LEN: usize = 24;
 const RECORD_HEADER_LEN: usize = 16;
 const ETHERNET_HEADER_LEN: usize = 14;
 
 impl PacketCapture {
-    /// Reads a file that tcpdump has written on this machine.
+    /// Parses a capture file, which must have been written on this machine.
     pub(crate) fn parse(file: &[u8]) -> Result<Self, Box<dyn Error>> {
         let mut capture = Self::default();
         let mut rest = &file[FILE_HEADER_LEN..];
         while !rest.is_empty() {
-            // The lengths follow eight bytes of time.
+            // The lengths follow an eight-byte timestamp.
             let [captured, sent] = [8, 12].map(|at| {
                 let bytes = rest[at..at + 4].try_into().expect("four bytes");
                 u32::from_ne_bytes(bytes) as usize
@@ -93,7 +93,7 @@ impl PacketCapture {
             });
             return;
         }
-        // The same ports may have been used before.
+        // Search backwards, since an earlier connection may have used the same ports.
         let stream = self
             .streams
             .iter_mut()

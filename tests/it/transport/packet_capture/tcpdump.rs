@@ -1,5 +1,7 @@
-//! Runs tcpdump on the loopback device. A mark in the traffic shows that tcpdump has seen
-//! everything before it.
+//! Runs tcpdump on the loopback device.
+//!
+//! To make sure that nothing is missed, we send a marker packet before stopping and wait for it to
+//! appear in the capture.
 
 use std::net::{Ipv4Addr, UdpSocket};
 use std::ops::RangeInclusive;
@@ -12,7 +14,7 @@ use tempfile::TempDir;
 use super::pcap::PacketCapture;
 use crate::support::{ChildProcess, wait_until};
 
-/// A running tcpdump.
+/// A running tcpdump process.
 pub(crate) struct Tcpdump {
     process: ChildProcess,
     mark_port: u16,
@@ -20,10 +22,10 @@ pub(crate) struct Tcpdump {
 }
 
 impl Tcpdump {
-    /// Starts tcpdump for TCP and UDP packets from or to these ports, and waits until it captures.
-    /// No program may use the last port, because the mark goes there.
+    /// Starts capturing TCP and UDP traffic on `ports`, and waits until tcpdump is ready. The last
+    /// port is used for the marker and must be left free.
     ///
-    /// Reports a skip and returns `None` if tcpdump is not installed or not permitted.
+    /// Reports a skip and returns `None` if tcpdump isn't installed or lacks permission.
     pub(crate) fn start(ports: &RangeInclusive<u16>) -> Option<Self> {
         if !require("tcpdump") {
             return None;
@@ -33,8 +35,7 @@ impl Tcpdump {
         command
             .args(["-i", "lo", "-n", "-U"])
             .args(["-B", BUFFER_KIB])
-            // tcpdump writes to its standard output, because as root it becomes another user before
-            // it opens a file.
+            // Write to stdout, since tcpdump drops root privileges before opening its output file.
             .args(["-w", "-"])
             .arg(format!("portrange {}-{}", ports.start(), ports.end()));
         let mut process = ChildProcess::spawn("tcpdump", &mut command, directory.path());
@@ -58,12 +59,12 @@ impl Tcpdump {
         })
     }
 
-    /// Waits until all packets up to now are captured, ends tcpdump, and parses the capture.
+    /// Waits for all traffic so far to be captured, then stops tcpdump and parses the result.
     pub(crate) fn finish(self) -> PacketCapture {
         self.finish_with_file().0
     }
 
-    /// Like `finish`, but also returns the file.
+    /// Like `finish`, but also returns the raw capture file.
     pub(crate) fn finish_with_file(self) -> (PacketCapture, Vec<u8>) {
         let mark_port = self.mark_port;
         let file = self.finish_raw();
@@ -74,13 +75,13 @@ impl Tcpdump {
         (capture, file)
     }
 
-    /// Like `finish`, but returns only the file. It has every byte of every packet, including the
-    /// mark.
+    /// Like `finish`, but only returns the raw file, which contains every packet in full, including
+    /// the marker.
     pub(crate) fn finish_raw(mut self) -> Vec<u8> {
         let socket = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
         let target = (Ipv4Addr::LOCALHOST, self.mark_port);
         wait_until("the mark is captured", TIMEOUT, || {
-            // An error means that no program received an earlier mark.
+            // An error only means that nothing was listening for an earlier marker.
             let _ = socket.send_to(MARK, target);
             let file = self.process.stdout();
             let is_marked = file.windows(MARK.len()).any(|bytes| bytes == MARK);
@@ -98,7 +99,7 @@ impl Tcpdump {
     }
 }
 
-/// The size of the kernel's buffer for packets that tcpdump has not read yet.
+/// The size of the kernel buffer for packets that tcpdump hasn't read yet.
 const BUFFER_KIB: &str = "32768";
 const TIMEOUT: Duration = Duration::from_secs(30);
 const MARK: &[u8] = b"phalanx test: end of the capture";
