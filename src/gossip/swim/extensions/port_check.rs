@@ -35,10 +35,10 @@
 //! Restarting a proxy on this node's side also closes connections and refuses new ones. With UDP,
 //! the final check still reaches X and clears it. Without UDP, the proof requires a *witness*: some
 //! other member that acks a ping sent over a connection after the close. Only port checks started
-//! after that ack count.
+//! after that ack count. Otherwise, a node whose proxy restarts would declare every member dead.
 //!
-//! Tested by `crashes_are_detected_within_second` and, for witnesses,
-//! `crash_proof_without_udp_needs_fresh_ack`.
+//! Tested by `crashes_are_detected_within_second` and, for witnesses, the scenario
+//! `own-proxy-restarts-without-udp`.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
