@@ -544,7 +544,7 @@ mod tests {
     #[test]
     fn builder_error_names_invalid_field() {
         type BuilderStep = fn(NodeBuilder) -> NodeBuilder;
-        let rows: [(BuilderStep, ConfigField); 9] = [
+        let rows: [(BuilderStep, ConfigField); 10] = [
             (|builder| builder.member_id("a b"), ConfigField::MemberId),
             (|builder| builder.cluster_name(""), ConfigField::ClusterName),
             (
