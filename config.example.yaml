@@ -13,7 +13,7 @@ zeebe:
     cluster:
       # This broker's number, starting from 0. Must be unique.
       nodeId: 0
-      # Number of brokers. Set this so nodes can tell whether they reach a majority of the first seven.
+      # Number of brokers. Enables quorum status, with up to the first seven brokers as voters.
       # clusterSize: 3
       # Nodes to contact when joining. Every broker can use the same list.
       # initialContactPoints: [node0.example.org:26502, node1.example.org:26502]

@@ -1,7 +1,7 @@
 //! Runs the examples in the API documentation on loopback.
 //!
-//! Each example is a function that takes what it needs, and its last hidden line passes it to one of
-//! these runners. The futures are boxed to keep the doctests quick to compile.
+//! Each example is a function that takes what it needs, and its last hidden line passes it to one
+//! of these runners. The futures are boxed to keep the doctests quick to compile.
 
 use std::pin::Pin;
 use std::process::{ExitCode, Termination};

@@ -19,7 +19,8 @@
 //!
 //! # Invariants
 //!
-//! * Views and metadata are only sent over authenticated connections.
+//! * Views and metadata are only sent over connections that have completed the handshake, which
+//!   authenticates the peer if TLS is enabled.
 //! * An input that returns an error leaves the state unchanged, unless the error documents
 //!   otherwise.
 //! * Every table is bounded, and every wait has a deadline.

@@ -1,14 +1,14 @@
 //! Handlers for recent events and for the live stream of server-sent events.
 //!
 //! ```text
-//! event: snapshot    id: 1700000000000-17    data: {"id": …, "members": […]}    at first, and after `lagged`
-//! event: event        id: 1700000000000-18    data: {"id": …, "kind": "MemberSuspected", …}
+//! event: snapshot    id: 1700000000000-17    data: {"id": …, "members": […]}
+//! event: event       id: 1700000000000-18    data: {"id": …, "kind": "MemberSuspected", …}
 //! event: lagged                              data: {"count": 3}
 //! ```
 //!
-//! To resume a stream, a client passes the last id it saw as `Last-Event-ID` or `after`. If the
-//! later events are still buffered, it receives them without a snapshot. Streams close when the
-//! node stops.
+//! A snapshot is sent first and again after each `lagged`. To resume a stream, a client passes the
+//! last id it saw as `Last-Event-ID` or `after`. If the later events are still buffered, it
+//! receives them without a snapshot. Streams close when the node stops.
 
 use std::collections::VecDeque;
 use std::convert::Infallible;

@@ -1,10 +1,11 @@
 //! `phalanx broker` and `phalanx gateway` run a node in the foreground until it is stopped.
 //!
-//! The diagram shows each stage and the exit codes it can lead to.
+//! The diagram shows each stage and the exit codes it can lead to. A SIGINT during the leave exits
+//! immediately with 130.
 //!
 //! ```text
-//! configuration ── management port ── node ── serve ──┬── signal ─────── leave ── 0    SIGINT meanwhile: 130
-//!      │2                │3             │3            └── refused for good ─────── 4
+//! configuration ── management port ── node ── serve ──┬── signal ─────── leave ── 0
+//!      │2                │3             │3            └── refused permanently ─── 4
 //! ```
 
 use std::io;

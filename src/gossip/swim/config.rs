@@ -32,7 +32,8 @@ pub struct SwimConfig {
     /// Like `broadcast_disputes`, but for changes to this node's own record and for members that
     /// join through this node.
     ///
-    /// Even when this is disabled, a new member's record is sent to 8 members immediately.
+    /// Even when this is disabled, a drain is broadcast, and a new member's record is sent to 8
+    /// members immediately.
     pub broadcast_updates: bool,
     /// Maximum datagram size in bytes, including the header and authentication tag. Must be at
     /// least 576.
@@ -63,13 +64,13 @@ pub struct SwimConfig {
     pub probe_timeout: Duration,
     /// Number of independent confirmations needed to reduce the suspicion timeout to its minimum.
     ///
-    /// Must be at most 8, and is capped at n − 3 in a cluster of n members. If set to 0, every
-    /// suspicion lasts for `failure_timeout`.
+    /// Must be at most 8, and is capped at max(1, n − 3) in a cluster of n members. If set to 0,
+    /// every suspicion lasts for `failure_timeout`.
     pub suspicion_confirmations: u32,
     /// Minimum suspicion timeout.
     ///
-    /// In a cluster of n > 10 members, the minimum is raised to 3 · log10 n · `probe_interval` if
-    /// that is longer, but never beyond `failure_timeout`.
+    /// In a cluster of n members, the minimum is raised to 3 · max(1, log10 n) · `probe_interval`
+    /// if that is longer, but never beyond `failure_timeout`.
     pub suspicion_floor: Duration,
     /// Number of members that try to ping a target before it is suspected, counting both this node
     /// and its relays.

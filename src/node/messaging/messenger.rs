@@ -77,8 +77,8 @@ impl Messenger {
     /// running.
     ///
     /// Handlers run on the connection's task, so they may await but must not block. If a handler
-    /// blocks for more than a second, the node logs a warning naming the subject. A handler is
-    /// cancelled when its caller stops waiting, and a panic is treated as a failure.
+    /// blocks for more than a second, the node logs a warning naming the subject. A request's
+    /// handler is cancelled when the caller stops waiting, and a panic is treated as a failure.
     ///
     /// The sender of a one-way message never learns that its handler failed, so this node counts
     /// the failure in [`MessagingStats::one_way_failures`] and logs a warning, at most once a

@@ -30,7 +30,7 @@ pub struct CertificateStatus {
     pub previous_anchors: Vec<PreviousAnchor>,
     /// The members known to depend on `previous_anchors`.
     pub previous_needed_by: Vec<MemberId>,
-    /// When the overlap will end at the latest.
+    /// When the overlap expires. It is extended if at least half of the nodes still depend on it.
     pub overlap_deadline: Option<Timestamp>,
 }
 

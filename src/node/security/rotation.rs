@@ -5,9 +5,9 @@
 //! trust anchors remain valid:
 //!
 //! ```text
-//! new files ─> 1 trust     the new anchors are trusted at once, together with the previous ones
+//! new files ─> 1 trust     the new anchors are trusted immediately, alongside the previous ones
 //!              2 present   the new certificate is presented once the members would trust it
-//!              3 drop      the previous anchors go when no member needs them, or after the overlap
+//!              3 drop      the previous anchors are dropped once unused, or after the overlap
 //! ```
 //!
 //! The overlap only expires if fewer than half of the nodes still depend on the previous anchors.

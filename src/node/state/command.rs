@@ -65,7 +65,7 @@ pub struct ReloadOutcome {
     /// The number of trusted certificates.
     pub anchors: usize,
     /// How many trusted certificates are no longer in the files. They remain trusted until no
-    /// member depends on them.
+    /// member depends on them or the overlap expires.
     pub previous_anchors: usize,
     /// The members that wouldn't accept the new certificate yet. The node keeps presenting its
     /// previous one until they do.

@@ -15,7 +15,7 @@
 //!
 //! ```text
 //! raw ──first byte──> TLS handshake ──> secured ──> frames
-//!  └── the other kind ──> fixed refusal, half-close, drain
+//!  └── wrong TLS mode ──> fixed refusal, half-close, drain
 //! ```
 //!
 //! Interpreting frames and deciding who is a member is left to `admission` and `membership` in

@@ -3,9 +3,9 @@
 //! An open connection never switches transport, so QUIC is only retried for new connections.
 //!
 //! ```text
-//! member advertises QUIC? ──yes──> dial it, not for long ──secured──> QUIC
-//!            │ no                          │ refused, silence          ▲ again after a minute,
-//!            └──> TCP, logged once <───────┘ ─────────── then two, and so on
+//! member advertises QUIC? ──yes──> dial with a short timeout ──secured──> QUIC
+//!            │ no                          │ refused or timed out (retried after a backoff)
+//!            └──> TCP, logged once <───────┘
 //! ```
 
 use std::collections::BTreeMap;

@@ -49,7 +49,7 @@ phalanx_time::debug_as_text! { TokenError; }
 
 impl JoinToken {
     /// Parses one or two secrets, one per line. Blank lines, lines starting with `#` and
-    /// surrounding whitespace are ignored.
+    /// surrounding whitespace are ignored, as is anything after the second secret.
     ///
     /// # Errors
     ///

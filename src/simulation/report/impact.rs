@@ -21,7 +21,7 @@ const AFTERMATH: Duration = Duration::from_secs(10);
 /// An observer and the member it observes.
 type Pair = (NodeId, NodeId);
 
-/// One fault and the cluster's reaction to it. Anything that didn't happen during the run is `None`.
+/// One fault and the cluster's reaction to it. Anything that never happened is `None`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct FaultImpact {
     /// A description of the fault.

@@ -18,8 +18,7 @@ pub struct PreviousAnchor {
     pub subject: String,
     /// The certificate's fingerprint.
     pub fingerprint: Fingerprint,
-    /// Whether this is a CA, as opposed to a node certificate such as the one this node used
-    /// before.
+    /// Whether this is a CA or is self-signed, unlike a certificate that a CA issued to a node.
     pub is_ca: bool,
 }
 

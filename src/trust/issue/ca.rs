@@ -119,7 +119,7 @@ impl Ca {
     /// Issues a certificate for `key`, backdated by up to an hour to allow for clock skew.
     ///
     /// The result goes through the same verification that nodes perform, so any node that trusts
-    /// this CA will accept it.
+    /// this CA will accept it, subject to that node's identity rules.
     ///
     /// # Errors
     ///

@@ -3,8 +3,8 @@
 //! Since a node probes one member at a time, the members of a lost rack would become suspect over
 //! several seconds. Worse, repeated probe failures make a node assume that it is unhealthy itself,
 //! so it could take minutes to notice that most of the cluster is gone. To avoid both problems, it
-//! pings a whole sample of members whenever two consecutive pings time out, or two members become
-//! suspect within two probe intervals.
+//! pings a whole sample of members when pings keep timing out after a failed probe or, in a
+//! cluster of more than seven, when two members become suspect within two probe intervals.
 //!
 //! * If nobody acks, the fault lies with this node and no further action is taken.
 //! * If anyone acks, the node immediately probes each silent member, using a recent responder as a

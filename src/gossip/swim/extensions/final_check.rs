@@ -1,9 +1,10 @@
 //! Pings a suspect one last time before declaring it dead.
 //!
 //! In SWIM, a suspect only survives if gossip happens to carry the accusation to it and the
-//! refutation back in time, which is unreliable when links between sites are broken. So every node
-//! sends the suspect three pings that carry the accusation, one probe timeout (P) apart, just before
-//! the suspicion expires. An ack alone doesn't save the suspect, but the refutation it carries does.
+//! refutation back in time, which is unreliable when links between sites are broken. Every node
+//! therefore sends the suspect three pings that carry the accusation, one probe timeout (P) apart,
+//! just before the suspicion expires. An ack alone doesn't save the suspect, but the refutation it
+//! carries does.
 //!
 //! ```text
 //! start                                  end − 3P     − 2P      − P       end

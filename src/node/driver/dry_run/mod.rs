@@ -86,7 +86,7 @@ impl DryRunTracker {
         self.dialed.insert(addr, (attempt, failure));
     }
 
-    /// Records that the contact point failed the TLS handshake after this node had finished its part.
+    /// Records that the contact point aborted the TLS handshake after our side had finished it.
     pub(super) fn record_late_alert(&mut self, addr: SocketAddr) {
         if let Some((_, failure)) = self.dialed.get_mut(&addr) {
             failure.step = "secure";

@@ -12,7 +12,7 @@
 //! | `task` | reading, writing, flushing and waking callers |
 //!
 //! ```text
-//! handles, ByteStream, Responder ──command──> lock { session } ──poll_transmit──> one write, one flush
+//! handles, ByteStream, Responder ──command──> lock { session } ──poll_transmit──> write and flush
 //!         oneshot, wakers, inbox <──events─── lock { session } <──handle_bytes─── one read buffer
 //! ```
 //!

@@ -11,7 +11,7 @@
 //! ```
 //!
 //! If a voter missed the previous ping, it is also pinged over a connection in case UDP isn't
-//! getting through. Dead voters are only probed while there is no majority.
+//! getting through. Dead voters are only pinged if the previous probe wasn't acked by a majority.
 //!
 //! The status depends on the most recent probe that a majority acked:
 //!

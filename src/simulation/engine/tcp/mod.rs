@@ -2,10 +2,10 @@
 //!
 //! ```text
 //! dialer                            listener
-//!   | 0  SYN ------------------------> |   no process, or a firewall that rejects: refused; no host: silence
+//!   | 0  SYN ------------------------> |   RST if no process or rejected; silence if no host
 //!   | <------------------- SYN-ACK  1  |   plaintext: the dialer's end is open
 //!   | 2  ACK, ClientHello -----------> |   plaintext: the listener's end is open
-//!   | <--------------- ServerHello  3  |   TLS: the dialer has verified the listener; its end is open
+//!   | <--------------- ServerHello  3  |   TLS: listener verified; the dialer's end is open
 //!   | 4  Finished -------------------> |   TLS: the listener's end is open
 //! ```
 //!

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! owner: changes ──> coalesced, salted ──> record with version and commitment, by gossip
-//! peer:  newer record ──> WantMetadata with the version that it has ──> delta with a record
+//! peer:  newer record ──> WantMetadata with its current version ──> delta with a record
 //! ```
 //!
 //! | module | responsibility |
@@ -10,10 +10,10 @@
 //! | `content` | a single version of a member's metadata, and computing deltas |
 //! | `fetches` | tracking outdated metadata and choosing which peer to ask for it |
 //!
-//! Since any member can serve the content, it is only trusted if it matches the commitment in a
-//! record signed by its owner. Each delta carries that record, which lets a peer reply with the
-//! newest version it has. Every reply therefore makes progress, however quickly the owner is
-//! changing its metadata.
+//! Since any member can serve the content, it is only trusted if it matches the commitment in its
+//! owner's record, which is signed if TLS is enabled. Each delta carries that record, which lets a
+//! peer reply with the newest version it has. Every reply therefore makes progress, however quickly
+//! the owner is changing its metadata.
 //!
 //! Content is only sent over authenticated connections. The application keeps seeing the old
 //! content until the new version arrives, unless the old content is from a previous generation.

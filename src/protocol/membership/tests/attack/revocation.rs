@@ -268,8 +268,8 @@ fn member_returns_when_revocation_is_lifted() {
     assert_eq!(ping(&mut cluster), Ok(()));
 }
 
-/// The pairwise secret depends only on public keys from the handshake, so it is membership that
-/// keeps such a node out.
+/// The handshake gives such a node the public key it needs to derive the pairwise secret, so only
+/// the membership check keeps its datagrams out.
 #[test]
 fn node_without_join_token_gets_no_datagram_accepted() {
     for had_been_member in [false, true] {
