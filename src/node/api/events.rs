@@ -180,7 +180,7 @@ impl EventReceiver {
     }
 }
 
-#[cfg(test)]
+#[cfg(all(test, feature = "messaging"))]
 mod tests {
     use std::time::Duration;
 

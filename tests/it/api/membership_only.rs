@@ -45,6 +45,7 @@ async fn membership_only_build_works_beside_full_nodes() {
     until(|| contact.live().with("role", "observer").count() == 1).await;
     until(|| output(&lean).contains("quorum Majority")).await;
 
+    let mut events = contact.events();
     let refused = contact.messenger().request(&id, "echo", "hello").await;
     assert_eq!(
         refused,
@@ -61,4 +62,13 @@ async fn membership_only_build_works_beside_full_nodes() {
     assert!(lean.wait(TIMEOUT).success());
     assert!(output(&lean).contains("Left {"), "{}", output(&lean));
     until(|| contact.member(&id).map(|member| member.state()) == Some(MemberState::Left)).await;
+
+    // Mixing both kinds of build is normal, so the refusal must not be reported as an incident.
+    contact.abort().await;
+    while let Some(item) = events.next().await {
+        assert!(
+            !format!("{item:?}").contains("MessagingDisabled"),
+            "{item:?}"
+        );
+    }
 }

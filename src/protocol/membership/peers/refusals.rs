@@ -73,11 +73,15 @@ impl FailedHandshake {
     }
 
     /// Returns whether the refusal is part of normal operation and not worth reporting. That covers
-    /// clean closes, leaving nodes, and peers that are told to join first.
+    /// clean closes, leaving nodes, peers that are told to join first, and membership-only
+    /// nodes, whose callers get the code as an error.
     const fn is_routine(&self) -> bool {
         matches!(
             self.code,
-            RefusalCode::ConnectionClosed | RefusalCode::JoinFirst | RefusalCode::Leaving
+            RefusalCode::ConnectionClosed
+                | RefusalCode::JoinFirst
+                | RefusalCode::Leaving
+                | RefusalCode::MessagingDisabled
         )
     }
 }
