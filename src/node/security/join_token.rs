@@ -42,7 +42,7 @@ const WEAK_WORDS: [&str; 12] = [
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum JoinTokenSource {
-    /// A file with the token on its first line.
+    /// A file containing the token. Blank lines and lines starting with `#` are ignored.
     ///
     /// While rotating the token, you can put another one on the second line, which is accepted as
     /// well.

@@ -6,7 +6,10 @@
 
 #![cfg_attr(
     not(feature = "messaging"),
-    expect(dead_code, reason = "only the messaging layer reads what it is given")
+    expect(
+        dead_code,
+        reason = "these fields are only read by the messaging layer"
+    )
 )]
 
 use std::any::Any;

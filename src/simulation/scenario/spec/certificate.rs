@@ -30,7 +30,7 @@ pub struct CertificateSpec {
     pub shared: bool,
     /// Additional trusted CAs.
     pub trusts: Vec<String>,
-    /// Maximum time the old files stay trusted after a reload.
+    /// How long the old files normally stay trusted after a reload.
     pub overlap: DurationSpec,
 }
 

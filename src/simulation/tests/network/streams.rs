@@ -151,8 +151,8 @@ fn tcp_segments_arrive_after_partition_heals() {
         network.run_for(secs(2)).unwrap();
         assert_eq!(open(&mut network, end), [true, true]);
         network.remove_rule(rule);
-        // A held segment arrives immediately. A dropped one is delayed by at most as long as it has
-        // already waited.
+        // A held segment arrives immediately. A dropped one is delayed by no more than the time it
+        // has already waited.
         let arrived = arrivals(&mut network);
         let last = arrived.last().unwrap();
         assert_eq!(last.1, 77, "{effect}");
