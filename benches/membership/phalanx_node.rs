@@ -90,6 +90,8 @@ impl PhalanxNode {
         let mut sum = Duration::ZERO;
         let mut timed = 0;
         while timed < count {
+            let queued = self.membership.stats().updates_queued;
+            assert!(queued > 0, "too few ticks sent one datagram per member");
             let wakeup = self.wakeup.expect("there is always a next probe");
             let elapsed = time(1, |_| self.tick(wakeup.at));
             let is_gossip = wakeup.timer == MembershipTimer::Swim(swim::SwimTimer::Gossip);
@@ -170,8 +172,10 @@ fn joined_membership() -> (Membership, Timestamp) {
 
 /// Returns how many updates fit in a datagram.
 pub(crate) fn updates_per_datagram() -> usize {
+    // The node must be able to forward them to a member whose id is longer than its own.
+    let len_max = DATAGRAM_LEN_MAX - ("00000".len() - "0".len());
     let mut subjects = vec![9_999];
-    while gossip(&subjects, u16::MAX.into()).len() <= DATAGRAM_LEN_MAX {
+    while gossip(&subjects, u16::MAX.into()).len() <= len_max {
         subjects.push(9_999);
     }
     subjects.len() - 1
