@@ -104,7 +104,7 @@ fn browser_renders_readme_simulation_report() {
     for expected in [
         r#"class="pass">PASS<"#,
         r#"class="met">at the end: each node sees exactly the running nodes"#,
-        "<dd>100 s, and 10 s more",
+        "<dd>100 s, plus 10 s",
         "0 s – 110 s",
         "halves.yaml --seeds 1</code>",
         r#"<details id="transcript">"#,

@@ -184,7 +184,7 @@ fn invalid_env_var_exits_with_2() {
         ),
         (
             "BROKER_CLUSTER_INITIALCONTACTPOINTS=[a:1, b:2]",
-            "commas without brackets",
+            "comma-separated without brackets",
         ),
         (
             "BROKER_CLUSTER_CLUSTERNAME=$(NAMESPACE)-zeebe",
