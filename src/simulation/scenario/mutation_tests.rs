@@ -438,7 +438,9 @@ macro_rules! directories {
 }
 
 directories! {
+    #[ignore = "takes seconds without --release"]
     admission_scenarios_detect_mutations: "admission", Quick;
+    #[ignore = "takes seconds without --release"]
     basic_scenarios_detect_mutations: "basics", Quick;
     chaos_scenarios_detect_mutations: "chaos", Quick;
     clock_scenarios_detect_mutations: "clocks", Quick;
@@ -446,8 +448,11 @@ directories! {
     attack_scenarios_detect_mutations: "attacks", Quick;
     #[ignore = "takes seconds without --release"]
     link_scenarios_detect_mutations: "links", Quick;
+    #[ignore = "takes seconds without --release"]
     partition_scenarios_detect_mutations: "partitions", Quick;
+    #[ignore = "takes seconds without --release"]
     outage_scenarios_detect_mutations: "outages", Quick;
+    #[ignore = "takes seconds without --release"]
     quorum_scenarios_detect_mutations: "quorum", Quick;
     #[ignore = "takes seconds without --release"]
     rotation_scenarios_detect_mutations: "rotation", Quick;

@@ -70,12 +70,13 @@ impl CommandBlock {
 }
 
 macro_rules! run_pages {
-    ($( $name:ident: $file:literal, )+) => {
+    ($( $(#[$attribute:meta])* $name:ident: $file:literal, )+) => {
         /// The pages whose commands are run, each in its own test.
         const RUN: &[&str] = &[$( $file, )+];
 
         $(
             #[test]
+            $(#[$attribute])*
             fn $name() {
                 run($file);
             }
@@ -84,18 +85,30 @@ macro_rules! run_pages {
 }
 
 run_pages! {
+    #[ignore = "slow; run by `.ci/run book`"]
     certificates_howto_runs: "docs/howto/certificates.md",
+    #[ignore = "slow; run by `.ci/run book`"]
     configuration_reference_runs: "docs/reference/configuration.md",
+    #[ignore = "slow; run by `.ci/run book`"]
     join_troubleshooting_howto_runs: "docs/howto/troubleshoot-joins.md",
+    #[ignore = "slow; run by `.ci/run book`"]
     access_restriction_howto_runs: "docs/howto/restrict-access.md",
+    #[ignore = "slow; run by `.ci/run book`"]
     mutual_tls_howto_runs: "docs/howto/mutual-tls.md",
+    #[ignore = "slow; run by `.ci/run book`"]
     certificate_rotation_howto_runs: "docs/howto/rotate-certificates.md",
+    #[ignore = "slow; run by `.ci/run book`"]
     rolling_restart_howto_runs: "docs/howto/rolling-restart.md",
     readme_commands_run: "README.md",
+    #[ignore = "slow; run by `.ci/run book`"]
     tuning_howto_runs: "docs/howto/tune-failure-detection.md",
+    #[ignore = "slow; run by `.ci/run book`"]
     simulation_reference_runs: "docs/reference/scenarios.md",
+    #[ignore = "slow; run by `.ci/run book`"]
     member_removal_howto_runs: "docs/howto/manage-members.md",
+    #[ignore = "slow; run by `.ci/run book`"]
     metadata_howto_runs: "docs/howto/metadata.md",
+    #[ignore = "slow; run by `.ci/run book`"]
     monitoring_howto_runs: "docs/howto/monitor-a-cluster.md",
     environment_tutorial_runs: "docs/tutorial/environment.md",
     first_cluster_tutorial_runs: "docs/tutorial/first-cluster.md",

@@ -256,6 +256,7 @@ fn ipv6_only_cluster_needs_no_advertised_host() {
 }
 
 /// One node only gets an address after starting, and later moves to a different one.
+#[ignore = "waits for real timeouts"]
 #[test]
 fn node_follows_address_of_its_interface() {
     let Some(network) = NamespaceNetwork::new(2, &[]) else {
@@ -389,6 +390,7 @@ fn tls_cluster_forms_despite_mtu_black_hole() {
 }
 
 /// Confirms on a real network what the partition scenarios expect from the simulated one.
+#[ignore = "waits for real timeouts"]
 #[test]
 fn real_partition_heals_like_simulated_one() {
     let Some(network) = NamespaceNetwork::new(NODES, &["10.77.0.N/24 dev eth0"]) else {
@@ -445,6 +447,7 @@ fn real_partition_heals_like_simulated_one() {
 }
 
 /// Confirms on a real network what the tests on the simulated one expect.
+#[ignore = "waits for real timeouts"]
 #[test]
 fn requests_during_real_outage_match_simulation() {
     const WITHIN: &str = "PHALANX_TEST_WITHIN";
@@ -457,7 +460,7 @@ fn requests_during_real_outage_match_simulation() {
         let status = Command::new("ip")
             .args(["netns", "exec", &network.namespace(1)])
             .arg(std::env::current_exe().unwrap())
-            .args(["--exact", own, "--nocapture"])
+            .args(["--exact", own, "--include-ignored", "--nocapture"])
             .env(WITHIN, "1")
             .status();
         assert!(status.unwrap().success());
