@@ -42,7 +42,7 @@ fn readme_program_follows_the_brokers() {
     let readme = readme();
     let example = fs::read_to_string(repository().join("examples/follow.rs")).unwrap();
     // The README leaves out the signal handling.
-    let code = between(&example, "\n\n", "\n/// Leaves on");
+    let code = between(&example, "\n\n", "\n/// Leaves the cluster on");
     let code = code.replace("    leave_on_signal(node.clone())?;\n", "");
     assert_eq!(between(&readme, "```rust\n", "```"), code);
 

@@ -99,7 +99,7 @@ pub(crate) fn run(args: &SimulateArgs) -> ExitStatus {
             .iter()
             .map(|loaded| json!({ "scenario": loaded.scenario.name, "file": loaded.file }));
         return match args.format {
-            OutputFormat::Human => print(&format!("{} scenarios are valid", scenarios.len())),
+            OutputFormat::Human => print(&format!("valid scenarios: {}", scenarios.len())),
             OutputFormat::Json => print_json(&list.collect::<Vec<_>>()),
         };
     }
