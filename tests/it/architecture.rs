@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use phalanx_test_support::repository;
-use regex::Regex;
+use regex_lite::Regex;
 
 /// The packages under `src`. All other files there belong to the `phalanx` package.
 const PACKAGES: [&str; 10] = [

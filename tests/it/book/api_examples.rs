@@ -9,7 +9,7 @@ use std::path::Path;
 use std::process::Command;
 
 use phalanx_test_support::repository;
-use regex::Regex;
+use regex_lite::Regex;
 use serde_json::Value;
 
 use crate::support::cargo;

@@ -10,7 +10,7 @@
 //! * A block marked `sh,REASON` is skipped. See [`SKIP_REASONS`] for the valid reasons.
 //! * A block marked `file=NAME` is written to that file first.
 
-use regex::Regex;
+use regex_lite::Regex;
 
 use super::page::{CodeBlock, MarkdownPage, pages};
 use super::shell::{PortMapping, SHELLS, ShellSession};
@@ -227,7 +227,7 @@ fn pattern(expected: &[String]) -> Regex {
         if line.trim_end() == "…" {
             pattern += r"(?:.*\n)*?";
         } else {
-            let parts: Vec<_> = line.trim_end().split('…').map(regex::escape).collect();
+            let parts: Vec<_> = line.trim_end().split('…').map(regex_lite::escape).collect();
             pattern += &(parts.join(".*") + r"\n");
         }
     }

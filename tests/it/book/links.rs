@@ -6,7 +6,7 @@ use std::fs;
 use std::path::{Component, Path, PathBuf};
 
 use phalanx_test_support::repository;
-use regex::Regex;
+use regex_lite::Regex;
 
 use super::page::{MarkdownPage, pages};
 

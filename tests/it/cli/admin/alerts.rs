@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use phalanx_test_support::{repository, require};
-use regex::Regex;
+use regex_lite::Regex;
 use serde_json::Value;
 
 use crate::cli::fixture::{BrokerFixture, BrokerSecurity, TIMEOUT, alive, request, wait_for_view};
