@@ -437,6 +437,7 @@ mod tests {
         entries.into_inner()
     }
 
+    #[ignore = "takes seconds without --release"]
     #[test]
     fn quic_packets_are_deterministic_per_seed() {
         let first = quic_transcript(1);

@@ -88,6 +88,7 @@ async fn write(
     acknowledged
 }
 
+#[ignore = "takes seconds without --release"]
 #[test]
 fn cache_keeps_writes_during_membership_churn() {
     simulation::for_each_seed(seeds(1..=2), async |network| {

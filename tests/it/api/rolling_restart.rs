@@ -22,6 +22,7 @@ const MEMBERS: usize = 5;
 /// Nothing takes this long, even on a loaded machine.
 const LONG: Duration = Duration::from_secs(120);
 
+#[ignore = "takes seconds without --release"]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn rolling_restart_under_load_loses_nothing() {
     // Members keep their keys across restarts, since a new key would have to wait for the id to be

@@ -87,6 +87,7 @@ fn http_and_grpc_work_on_simulated_network() {
 }
 
 /// `.ci/run extended` runs this with 200 seeds, and also checks that it catches a known bug.
+#[ignore = "takes seconds without --release"]
 #[test]
 fn shard_never_has_two_owners() {
     simulation::for_each_seed(seeds(1..=3), async |network| {

@@ -83,6 +83,7 @@ fn readme_program_follows_the_brokers() {
     wait_for_lines(shown.len());
 }
 
+#[ignore = "slow; run by `.ci/run book`"]
 #[test]
 fn browser_renders_readme_simulation_report() {
     let Some(browser) = HeadlessBrowser::find() else {

@@ -11,8 +11,7 @@ const NAMES: [&str; 4] = ["chromium", "chromium-browser", "google-chrome", "chro
 
 /// Saves a screenshot to the directory named by `PHALANX_PICTURES`, if it is set.
 ///
-/// To update the screenshots in the book, run `PHALANX_PICTURES=docs/pictures cargo test --test it
-/// ::browser_`.
+/// To update the screenshots in the book, run `PHALANX_PICTURES=docs/pictures .ci/run book`.
 pub(crate) fn save_screenshot(name: &str, picture: &[u8]) {
     assert!(picture.starts_with(b"\x89PNG"));
     if let Some(directory) = std::env::var_os("PHALANX_PICTURES") {

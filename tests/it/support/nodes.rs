@@ -35,8 +35,9 @@ macro_rules! node_tests {
             crate::support::node_tests!(@each $runtime $name $fixtures);
         }
     )+};
-    (@each $runtime:ident $name:ident [$($fixture:ident),+]) => {$(
+    (@each $runtime:ident $name:ident [$($(#[$attribute:meta])* $fixture:ident),+]) => {$(
         #[test]
+        $(#[$attribute])*
         fn $fixture() {
             use crate::support::{NodeFixture, TestRuntime};
             TestRuntime::$runtime.run(NodeFixture::$fixture, |it| Box::pin(super::$name(it)));

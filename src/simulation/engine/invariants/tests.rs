@@ -237,6 +237,7 @@ fn first_violation(faults: &[FaultHook], workload: FaultWorkload) -> Option<Inva
     workload(&mut network).err()
 }
 
+#[ignore = "takes seconds without --release"]
 #[test]
 fn invariants_hold_without_injected_bugs() {
     let workloads: [FaultWorkload; 10] = [

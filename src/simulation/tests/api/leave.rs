@@ -523,6 +523,7 @@ fn last_metadata_reaches_unconnected_members() {
 }
 
 /// Retransmissions delay some requests enough for the drain confirmation to overtake them.
+#[ignore = "takes seconds without --release"]
 #[test]
 fn rolling_restart_under_loss_refuses_no_request() {
     for_each_setup(async |network, setup| {

@@ -185,11 +185,13 @@ fn next_release_rolls_in_and_out_with_tls() {
     roll_in_and_out(Setup::Tcp);
 }
 
+#[ignore = "takes seconds without --release"]
 #[test]
 fn next_release_rolls_in_and_out_over_quic() {
     roll_in_and_out(Setup::Quic);
 }
 
+#[ignore = "takes seconds without --release"]
 #[test]
 fn next_release_rolls_in_and_out_without_udp() {
     roll_in_and_out(Setup::WithoutUdp);

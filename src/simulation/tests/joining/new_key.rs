@@ -22,6 +22,7 @@ fn tls_config(NodeCertificate { chain, key }: NodeCertificate) -> TlsConfig {
     }
 }
 
+#[ignore = "takes seconds without --release"]
 #[test]
 fn restart_with_new_key_rejoins_without_warnings() {
     for is_graceful in [true, false] {

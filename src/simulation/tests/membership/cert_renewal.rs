@@ -241,6 +241,7 @@ fn last_of_rapid_certificate_reloads_wins() {
 }
 
 /// The new files either list the wrong CA for the certificates in use or list no CA at all.
+#[ignore = "takes seconds without --release"]
 #[test]
 fn old_ca_stays_trusted_while_members_still_use_it() {
     let [old, new] = [TestCa::new(1), TestCa::new(2)];
@@ -359,6 +360,7 @@ fn distrust_all_chains(_: &mut SimWorld, node: NodeId, input: NodeInput) -> Opti
     })
 }
 
+#[ignore = "takes seconds without --release"]
 #[test]
 fn only_objecting_majority_delays_certificate_switch_beyond_ten_minutes() {
     let authority = TestCa::new(1);

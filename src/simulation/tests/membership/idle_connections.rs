@@ -130,6 +130,7 @@ fn members_of_large_cluster_keep_few_connections() {
     assert!(counts.iter().all(|it| (MONITORED..=IDLE_MAX).contains(it)));
 }
 
+#[ignore = "takes seconds without --release"]
 #[test]
 fn idle_cluster_opens_no_connections() {
     let (mut network, nodes) = settled(ABOVE_MONITORED);

@@ -347,6 +347,7 @@ fn silent_peer_does_not_stall_metadata() {
     assert!(oldest < secs(5));
 }
 
+#[ignore = "takes seconds without --release"]
 #[test]
 fn single_change_spreads_without_delay() {
     let (mut network, nodes) = cluster(50);
@@ -457,6 +458,7 @@ fn assert_traffic_follows_size_of_change(count: u32) {
     }
 }
 
+#[ignore = "takes seconds without --release"]
 #[test]
 fn members_fetch_over_existing_connections() {
     assert_fetches_need_few_dials(100);

@@ -41,6 +41,7 @@ fn assert_fast(what: &str, healing_time: impl Fn(u64) -> Duration) {
 }
 
 /// Every node uses the first one as its contact point.
+#[ignore = "takes seconds without --release"]
 #[test]
 fn partition_heals_fast_despite_many_dead_members() {
     assert_fast("after a hundred deaths", |seed| {

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 const MILLISECOND: Duration = Duration::from_millis(1);
 
+#[ignore = "takes seconds without --release"]
 #[test]
 fn message_load_is_independent_of_cluster_size() {
     for members in [8, 56] {

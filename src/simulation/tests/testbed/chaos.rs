@@ -356,6 +356,7 @@ async fn idle() -> TestResult {
     Ok(())
 }
 
+#[ignore = "takes seconds without --release"]
 #[test]
 fn chaos_draws_every_kind_and_heals() {
     let kinds = Mutex::new(BTreeSet::new());

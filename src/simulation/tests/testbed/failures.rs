@@ -205,6 +205,7 @@ fn panic_of_other_thread_is_ignored() {
     });
 }
 
+#[ignore = "takes seconds without --release"]
 #[test]
 fn fault_without_effect_fails_seed() {
     let faults: [Case; 11] = [

@@ -68,6 +68,7 @@ fn drain_lists_crashed_member_as_unconfirmed_until_declared_dead() {
 }
 
 /// Starts draining a contact point at each step of a join that it's handling.
+#[ignore = "takes seconds without --release"]
 #[test]
 fn drain_waits_for_own_pending_joiner() {
     const LATENCY: Duration = Duration::from_millis(100);

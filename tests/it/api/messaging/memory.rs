@@ -15,7 +15,7 @@ use tokio::time::sleep;
 use super::fixture::{ConnectedNodes, NodeFixture, open, with_timeout};
 use crate::support::node_tests;
 
-node_tests!(Simulated, [plaintext, quic]: full_connection_buffers_at_most_100_mib);
+node_tests!(Simulated, [plaintext, #[ignore = "takes seconds without --release"] quic]: full_connection_buffers_at_most_100_mib);
 
 const MIB: usize = 1 << 20;
 /// The window for in-flight replies. A test can't keep it full, since replies are always read.

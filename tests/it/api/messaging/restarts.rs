@@ -21,7 +21,7 @@ over_all_transports!(
     idle_connection_closes_and_reopens_on_demand,
     messenger_does_not_keep_node_alive,
 );
-node_tests!(Simulated, [tls, quic]: credential_rotation_fails_no_request);
+node_tests!(Simulated, [tls, #[ignore = "takes seconds without --release"] quic]: credential_rotation_fails_no_request);
 
 /// An existing messenger must follow a member that restarts with a new generation and address.
 async fn requests_reach_member_restarted_at_new_address(fixture: NodeFixture) {

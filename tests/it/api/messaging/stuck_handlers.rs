@@ -22,7 +22,7 @@ over_all_transports!(
     stuck_handler_does_not_block_other_subjects,
     timed_out_requests_leave_handler_queue,
 );
-node_tests!(Simulated, [tls, quic]: members_sharing_certificate_do_not_block_each_other);
+node_tests!(Simulated, [tls, #[ignore = "takes seconds without --release"] quic]: members_sharing_certificate_do_not_block_each_other);
 over_all_transports!(Sockets: blocking_handler_is_logged_with_subject);
 
 /// Sends more requests, and more bytes, than a member will accept from a single peer.

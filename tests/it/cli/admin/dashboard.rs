@@ -12,6 +12,7 @@ const TOKEN: &str = "8d6bff1b2c0e4a7f93";
 const TAB: &str = "\u{E004}";
 const ENTER: &str = "\u{E007}";
 
+#[ignore = "slow; run by `.ci/run book`"]
 #[test]
 fn browser_dashboard_shows_joins_refusals_and_deaths() {
     let Some(page) = BrowserPage::open() else {
@@ -220,6 +221,7 @@ fn assert_disconnect_is_shown(page: &BrowserPage, brokers: Vec<BrokerProcess>) {
     page.wait_for("#verdict", "2 of 3 members are alive");
 }
 
+#[ignore = "slow; run by `.ci/run book`"]
 #[test]
 fn browser_dashboard_keeps_token_in_session_storage() {
     let Some(page) = BrowserPage::open() else {

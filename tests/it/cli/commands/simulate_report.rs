@@ -46,6 +46,7 @@ fn write_report(dir: &Path) -> PathBuf {
     file
 }
 
+#[ignore = "slow; run by `.ci/run book`"]
 #[test]
 fn browser_renders_simulation_report_timeline() {
     let Some(browser) = HeadlessBrowser::find() else {

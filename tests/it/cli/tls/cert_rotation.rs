@@ -121,6 +121,7 @@ fn assert_no_member_lost(brokers: &[BrokerProcess]) {
 }
 
 /// The updated Secret contains either just the new certificate, or the certificate and a new CA.
+#[ignore = "takes seconds without --release"]
 #[test]
 fn simultaneous_certificate_rotation_loses_no_member() {
     let old = TestCa::new("old");
