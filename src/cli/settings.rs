@@ -8,7 +8,7 @@ use phalanx_gossip::member::Role;
 /// Options for commands that load a node's configuration.
 #[derive(Clone, Debug, Default, PartialEq, Eq, clap::Args)]
 pub(crate) struct SettingArgs {
-    /// Configuration file, overridden by environment variables, then by flags.
+    /// Configuration file. Environment variables override it, and flags override both.
     #[arg(long, value_name = "FILE")]
     pub(crate) config: Option<PathBuf>,
     /// Member id: a broker's numeric `nodeId` or a gateway's `memberId`.
@@ -49,8 +49,8 @@ impl SettingArgs {
         };
         let (host, port) = split_address(self.bind.as_deref());
         let (advertised_host, advertised_port) = split_address(self.advertise.as_deref());
-        // A broker's `internalApi.host` would also override `network.advertisedHost`, so `--bind`
-        // clears it and sets `network.host` instead.
+        // Setting a broker's `internalApi.host` would also override `network.advertisedHost`. To
+        // avoid that, `--bind` clears `internalApi.host` and sets `network.host` instead.
         let (host_prefix, reset) = match role {
             Role::Broker => ("zeebe.broker.network", host.and(Some(""))),
             Role::Gateway => (network, None),
@@ -90,8 +90,8 @@ impl SettingArgs {
     }
 }
 
-/// Rejects an empty value, which usually comes from an unset shell variable. It would otherwise
-/// override the file with a default, such as id 0 or listening on all addresses.
+/// Rejects an empty value, which usually comes from an unset shell variable. An empty value would
+/// otherwise override the file with a default, such as id 0 or listening on all addresses.
 fn not_empty(text: &str) -> Result<String, &'static str> {
     if text.trim().is_empty() {
         return Err("the value is empty; provide one or omit the flag");

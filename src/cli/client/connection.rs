@@ -37,8 +37,8 @@ pub(super) struct Endpoint<'a> {
 
 /// Resolves a management port's host name.
 ///
-/// Call this before starting a request's timeout, which could otherwise expire before the system
-/// resolver tries its next name server.
+/// Call this before starting a request's timeout. Otherwise, the timeout could expire before the
+/// system resolver tries its next name server.
 pub(super) async fn resolve(base: &Uri) -> Result<Endpoint<'_>, ClientError> {
     let host = base.host().unwrap_or_default().trim_matches(['[', ']']);
     let is_https = base.scheme() == Some(&Scheme::HTTPS);

@@ -28,8 +28,8 @@ pub(crate) struct SseParser {
 impl SseParser {
     /// Parses the next chunk of the stream.
     pub(crate) fn feed(&mut self, bytes: &[u8]) {
-        // The buffer has already been searched, but back up one byte in case the terminator spans
-        // two chunks.
+        // Skip the bytes that have already been searched, except for the last one, in case the
+        // terminator spans two chunks.
         let mut searched = self.partial.len().saturating_sub(1);
         let mut begin = 0;
         self.partial.extend_from_slice(bytes);

@@ -152,8 +152,8 @@ fn parse_entry(text: &str) -> Result<(String, String), &'static str> {
     Ok((key.to_owned(), value.to_owned()))
 }
 
-/// Waits until the node is ready and every `--until` condition holds, keeping `missing` updated
-/// with what is still outstanding.
+/// Waits until the node is ready and every `--until` condition holds, updating `missing` with the
+/// conditions that are still unmet.
 ///
 /// Failed requests are retried, since the node may still be starting.
 async fn wait(args: &MembersArgs, missing: &mut String) -> Result<(), ClientError> {

@@ -41,7 +41,7 @@ enum MetadataCommand {
         #[command(flatten)]
         target: ClientArgs,
     },
-    /// Publish a value to all members until the node exits.
+    /// Publish a value to all members. It lasts until the node exits.
     Set {
         /// Key (1 to 128 bytes).
         #[arg(value_parser = NonEmptyStringValueParser::new())]

@@ -144,8 +144,8 @@ async fn run_node(log: &Logger, role: Role, args: &RunArgs) -> Result<ExitStatus
     else {
         return Ok(ExitStatus::Usage);
     };
-    // Only start serving now, so that any node that has reported ready will leave gracefully on a
-    // signal.
+    // Don't start serving until now. That way, a node that has reported ready will always leave
+    // gracefully on a signal.
     if let Some(admin) = admin {
         tokio::spawn(admin.serve_with_config(node.clone(), events, Arc::clone(&configuration)));
     }
@@ -196,8 +196,8 @@ async fn load_and_start(
     start(role, &loaded, configuration).await.map(Some)
 }
 
-/// Binds the management port and then starts the node, in that order so that a failure to bind
-/// happens before the node joins.
+/// Binds the management port and then starts the node. In this order, a failure to bind is detected
+/// before the node joins the cluster.
 async fn start(
     role: Role,
     loaded: &LoadedConfig,

@@ -57,8 +57,8 @@ impl Logger {
         log
     }
 
-    /// Starts logging, taking the filter from `--log-level` or else the first of [`FILTER_VARS`]
-    /// that is set.
+    /// Starts logging. The filter comes from `--log-level` if given, and otherwise from the first
+    /// variable in [`FILTER_VARS`] that is set.
     ///
     /// If the filter is invalid, returns an error message without starting the log.
     pub(crate) fn start(&self, flag: Option<&str>) -> Result<(), String> {

@@ -4,8 +4,9 @@
 //! writer hands lines to a background thread instead. Lines that can't be written are dropped and
 //! counted in a metric.
 //!
-//! We don't use `tracing-appender` because it doesn't count failed writes. It also prints to a
-//! standard stream if its queue is full at exit, which blocks when that stream is the full pipe.
+//! We don't use `tracing-appender` because it doesn't count failed writes. Also, if its queue is
+//! full at exit, it prints to a standard stream, which will block if that stream is the pipe that
+//! filled up.
 
 use std::fmt::Display;
 use std::io::{self, Write};

@@ -29,7 +29,7 @@ impl SignalListener {
         use tokio::signal::unix::{SignalKind, signal};
         let listen = |kind| signal(kind).map_err(listen_error);
         // Log rotation and other tools send these signals. tokio never uninstalls a handler, so
-        // registering and dropping one ignores them for good.
+        // registering a handler and then dropping it makes the process ignore them for good.
         drop(listen(SignalKind::user_defined1())?);
         drop(listen(SignalKind::user_defined2())?);
         Ok(Self {

@@ -65,7 +65,7 @@ fn candidate_keys(error: &StartError, role: Role) -> Vec<String> {
         &["cluster.host"]
     };
     let is_host_error = match error {
-        // These two errors point to the port, and any other to the host.
+        // These two errors point to the port setting. All other errors point to the host setting.
         StartError::Bind(error) => !matches!(
             error.source.kind(),
             io::ErrorKind::AddrInUse | io::ErrorKind::PermissionDenied

@@ -43,8 +43,9 @@ pub(crate) fn strings(value: &mut Value) {
 
 /// Escapes control characters in serialized JSON without changing its value.
 ///
-/// `serde_json` already escapes characters below U+0020 in strings, so any that remain are
-/// formatting whitespace. All other control characters can only occur inside strings.
+/// `serde_json` already escapes characters below U+0020 in strings, so any of these that remain in
+/// the output are formatting whitespace. All other control characters can only occur inside
+/// strings.
 pub(crate) fn json(json: &str) -> String {
     let mut escaped = String::with_capacity(json.len());
     for character in json.chars() {

@@ -25,13 +25,13 @@ pub(super) struct InspectArgs {
     /// PEM or PKCS#12 file, with the node's certificate first.
     #[arg(value_name = "FILE")]
     file: PathBuf,
-    /// Private key for FILE, or for --chain if given.
+    /// Private key of the inspected certificate. With --chain, the verifying node's key instead.
     #[arg(long, value_name = "FILE")]
     key: Option<PathBuf>,
     /// Password file for the key or PKCS#12 file.
     #[arg(long, value_name = "FILE", alias = "key-password-file")]
     password_file: Option<PathBuf>,
-    /// Verify as a node with this certificateChainPath (default: FILE itself).
+    /// The verifying node's certificateChainPath (default: the inspected file).
     #[arg(long, value_name = "FILE", requires = "key")]
     chain: Option<PathBuf>,
     /// The verifying node's trustedCertificatesPath.
@@ -40,7 +40,7 @@ pub(super) struct InspectArgs {
     /// The verifying node's revokedCertificatesPath.
     #[arg(long, value_name = "FILE", requires = "chain")]
     revoked: Option<PathBuf>,
-    /// Verify as a node with this configuration file and the current environment.
+    /// Take the verifying node's settings from this file and the current environment.
     #[arg(long, value_name = "FILE", conflicts_with = "chain")]
     config: Option<PathBuf>,
     /// Configuration section.
@@ -119,7 +119,7 @@ impl InspectArgs {
         let has_hosts = self.config.is_some() || !self.host.is_empty();
         if !verdict.ok && !has_hosts {
             // A certificate from a public CA is only accepted if it names a contact point. We don't
-            // know the contact points, so retry assuming that it does.
+            // know the contact points, so retry assuming that the certificate names one of them.
             let hosts = &inspection.infos[0].hosts;
             options.contact_hosts = hosts.iter().map(|host| host.replace('*', "node")).collect();
             if let Ok(peer) = verify(&options)? {
@@ -193,7 +193,8 @@ impl CertVerdict {
         Self::accepted(format!("{}: {by}; valid until {until}", peer.subject()))
     }
 
-    /// Builds the verdict for a file that is accepted by other nodes using that same file.
+    /// Builds the verdict for a file whose certificate would be accepted by other nodes that use
+    /// the same file.
     fn valid(inspection: &CertFileInspection, has_key: bool) -> Self {
         let own = &inspection.infos[0];
         let mut detail = match inspection.infos.len() {

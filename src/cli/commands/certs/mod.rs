@@ -72,8 +72,8 @@ pub(crate) fn run(args: &CertsArgs) -> ExitStatus {
 
 /// Prints an error along with its causes and remedy.
 ///
-/// Files that are readable but that no node would start with count as a failed check rather than a
-/// usage error.
+/// If the files are readable but no node would start with them, that counts as a failed check
+/// rather than a usage error.
 fn report_failure(error: impl Into<CertsError>) -> ExitStatus {
     match error.into() {
         CertsError::Config(error) => report_error(&error),

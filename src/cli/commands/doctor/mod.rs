@@ -26,7 +26,7 @@ pub(crate) struct DoctorArgs {
     /// Configuration section (default: broker).
     #[arg(long)]
     section: Option<ConfigSection>,
-    /// Have the node at this management port test connectivity between all members. Defaults to
+    /// Management port of a node that will test connectivity between all members. Defaults to
     /// PHALANX_ADMIN unless --section or settings are given.
     #[arg(long, value_name = "URL", value_parser = parse_admin_url, conflicts_with_all = ["SettingArgs", "section"])]
     admin: Option<Uri>,

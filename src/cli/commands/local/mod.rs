@@ -1,7 +1,7 @@
 //! `phalanx local` runs a cluster of real processes on this machine and shows each node's view.
 //!
-//! The nodes can't outlive this process, because it holds the pipe to their standard input and they
-//! leave the cluster when that closes.
+//! The nodes can't outlive this process. It holds the pipe to each node's standard input, and a
+//! node leaves the cluster when its pipe closes.
 //!
 //! | module | responsibility |
 //! |---|---|
@@ -144,7 +144,7 @@ async fn run_cluster(
 
 /// The running nodes, which are killed on drop.
 ///
-/// Output goes through non-blocking writers so that a stalled reader can't hold them up.
+/// Output goes through non-blocking writers so that a stalled reader can't hold up the nodes.
 struct LocalCluster<'a> {
     plan: LocalClusterPlan,
     /// The node processes, in the same order as `plan.nodes`.

@@ -45,8 +45,8 @@ pub(super) struct Overrides {
 impl Overrides {
     /// Classifies the variables in `environment`.
     ///
-    /// `is_chosen` returns whether `local` would set a key to that same value on every node, in
-    /// which case there is no conflict.
+    /// `is_chosen` takes a key and the user's value, and returns whether `local` would set that
+    /// value on every node anyway. If so, the variable isn't a conflict.
     pub(super) fn new(
         environment: impl Iterator<Item = (String, String)>,
         tls: bool,

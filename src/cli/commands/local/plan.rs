@@ -206,8 +206,8 @@ fn numbered_ports(base: u16, nodes: u16) -> Result<Vec<(u16, u16)>, CommandError
 
 /// Finds a port that is free for both TCP and UDP.
 ///
-/// On Linux, the port is left bound so that no other process can take it before the node starts.
-/// Other systems wouldn't let the node use a bound port.
+/// On Linux, the port is left bound so that no other process can take it before the node starts. On
+/// other systems, the node couldn't use a port that is still bound.
 fn free_port(reserved: &mut Vec<TcpSocket>) -> Result<u16, io::Error> {
     loop {
         let socket = TcpSocket::new_v4()?;

@@ -151,8 +151,8 @@ impl<'a> SeedSweepReporter<'a> {
     }
 }
 
-/// Formats two lines per fault, one for what happened and when, and one for how the cluster
-/// reacted.
+/// Formats two lines per fault. The first says what happened and when, and the second says how the
+/// cluster reacted.
 fn format_timeline(impacts: &[FaultImpact]) -> String {
     // If the faults don't all fit, prefer those that the cluster detected.
     let mut shown: Vec<_> = impacts.iter().collect();

@@ -22,9 +22,9 @@ const DAY: Duration = Duration::from_secs(86_400);
 pub struct CertificateSpec {
     /// Issuing CA, which the node also trusts.
     pub authority: String,
-    /// When it becomes valid (default: 30 days before the run).
+    /// When the certificate becomes valid (default: 30 days before the run).
     pub from: Option<DurationSpec>,
-    /// When it expires.
+    /// When the certificate expires.
     pub valid: DurationSpec,
     /// Share one certificate and key among nodes with the same CA and validity.
     pub shared: bool,

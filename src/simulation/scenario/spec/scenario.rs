@@ -21,7 +21,7 @@ pub struct Scenario {
     /// Format version (default: 1, the only version).
     #[serde(default = "default_version")]
     pub version: u32,
-    /// Defaults to the file name without `.yaml`, and must match it.
+    /// Scenario name. If set, it must match the default, which is the file name without `.yaml`.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub name: String,
     /// A short description of the scenario.

@@ -11,7 +11,7 @@ use serde::de::{DeserializeSeed, Error as _, IntoDeserializer, MapAccess, Visito
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_saphyr::Spanned;
 
-/// A single entry and its timing.
+/// One fault or condition, with the keys that say when it applies.
 #[derive(Clone, Debug, Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "{When}", extend("unevaluatedProperties" = false)))]
 pub struct TimedEntry<When, What> {
