@@ -12,9 +12,9 @@
 //!
 //! Certificate paths are validated by webpki, and a refused certificate fails the TLS handshake. As
 //! in Zeebe, a node's chain file doubles as its truststore, so this crate decides which of the
-//! listed certificates may act as CAs. It also accepts two kinds of certificate that Zeebe's guides
-//! produce but webpki refuses; both are confined to `verify::exceptions`. There is no option to
-//! turn verification off.
+//! listed certificates may act as CAs. This crate also accepts two kinds of certificate that
+//! Zeebe's guides produce but webpki refuses; both are confined to `verify::exceptions`. There is
+//! no option to turn verification off.
 //!
 //! # Where to start
 //!

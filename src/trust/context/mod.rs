@@ -435,9 +435,9 @@ impl TlsContext {
     /// the reason.
     ///
     /// `hosts` lists the names that resolved to the dialed address. When hostname verification is
-    /// enabled and the list isn't empty, the certificate must cover one of them. The host in the
-    /// server's signed identity is checked later either way. The server name you pass to rustls
-    /// doesn't matter, as it is neither sent nor checked.
+    /// enabled and the list isn't empty, the certificate must cover one of them. Whether or not the
+    /// list is empty, the host in the server's signed identity is checked later. The server name
+    /// you pass to rustls doesn't matter, as it is neither sent nor checked.
     #[must_use]
     pub fn client_config(&self, hosts: &[String]) -> (Arc<ClientConfig>, PeerVerdict) {
         self.client_config_for(hosts, TlsTransport::Tcp)

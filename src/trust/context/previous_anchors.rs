@@ -18,7 +18,8 @@ pub struct PreviousAnchor {
     pub subject: String,
     /// The certificate's fingerprint.
     pub fingerprint: Fingerprint,
-    /// Whether this is a CA or is self-signed, unlike a certificate that a CA issued to a node.
+    /// Whether this is a CA or a self-signed certificate. `false` for a certificate that a CA
+    /// issued to a node.
     pub is_ca: bool,
 }
 
@@ -43,8 +44,8 @@ impl TlsContext {
 
     /// Returns a copy of this context that authenticates with `other`'s certificate and key.
     ///
-    /// This context's own chain is appended during TLS handshakes, announcing it as the one the
-    /// node will use next.
+    /// During TLS handshakes, the copy also sends this context's own chain, to announce the chain
+    /// that the node will use next.
     #[must_use]
     pub fn with_credentials_of(&self, other: &Self) -> Self {
         let files = &self.inner.credentials;

@@ -32,7 +32,7 @@ pub struct DevNodeFiles {
 }
 
 impl DevCertificates {
-    /// Creates a CA that is valid from an hour before `now` until 30 days after.
+    /// Creates a CA that is backdated by an hour and expires 30 days after `now`.
     ///
     /// # Errors
     ///
@@ -118,7 +118,7 @@ impl DevCertificates {
 /// Writes a self-signed certificate for all nodes to share, as `NAME.pem` and `NAME.key` in
 /// `directory`.
 ///
-/// The certificate is valid from an hour before `now` until `lifetime` has passed, and can't sign
+/// The certificate is backdated by an hour and expires once `lifetime` has passed. It can't sign
 /// other certificates.
 ///
 /// # Errors

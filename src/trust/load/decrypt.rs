@@ -1,5 +1,5 @@
 //! Decrypts passphrase-protected keys in PKCS#8 (RFC 5958 §3) and PKCS#12 (RFC 7292) files. Zeebe
-//! calls the latter key stores.
+//! calls PKCS#12 files key stores.
 //!
 //! We support PBES2 (RFC 8018 §6.2) with AES-CBC and either PBKDF2 or scrypt, which covers what
 //! OpenSSL 3 and Java write. Legacy schemes (PBES1, 3DES, RC2, `Proc-Type: 4,ENCRYPTED`) are too

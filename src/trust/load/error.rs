@@ -127,8 +127,8 @@ pub enum CertLoadErrorKind {
         chain: String,
         /// The first certificate's subject.
         subject: String,
-        /// The position (starting at 1) and subject of the certificate that the key does match, if
-        /// there is one in the file.
+        /// If the key matches another certificate in the file, that certificate's position
+        /// (starting at 1) and subject.
         owner: Option<(usize, String)>,
     },
     /// Reading this file requires a Cargo feature that wasn't enabled.
@@ -387,7 +387,8 @@ impl CertLoadErrorKind {
     }
 }
 
-/// An unsupported form only matters to peers that have to build a path for the certificate.
+/// An unsupported certificate feature only matters to peers that have to build a path for the
+/// certificate.
 const fn refusing_peers(cause: &VerifyError) -> &'static str {
     match cause {
         VerifyError::Unsupported { .. } => "peers that don't list this certificate",

@@ -31,8 +31,8 @@ pub(crate) fn check_supported(
     now: Timestamp,
 ) -> Result<(), VerifyError> {
     // A certificate that peers list directly needs no path, and self-signed certificates always
-    // have to be listed. The leaf is in the chain file regardless, so only its presence in the
-    // trusted certificates file tells us that it is shared.
+    // have to be listed. The leaf is always in our own chain file, so we only assume that peers
+    // list it if it is also in the trusted certificates file.
     let is_shared = (truststore.find_by_der(leaf.der()))
         .any(|listed| listed.origin() == AnchorOrigin::TrustedCertificates);
     match check_issuer(truststore, leaf, now) {

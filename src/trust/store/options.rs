@@ -58,8 +58,8 @@ pub struct TlsConfig {
     /// `phalanx certs revoke`.
     ///
     /// A peer is refused if a revoked key belongs to its own certificate or to any CA on its path.
-    /// The path ends at the first trusted certificate, so revoking a CA doesn't affect certificates
-    /// below it that this node trusts directly. Revoke or remove those as well.
+    /// The path ends at the first trusted certificate. If this node directly trusts certificates
+    /// below a revoked CA, they remain valid until you revoke or remove them as well.
     #[doc(alias = "revokedCertificatesPath")]
     pub revoked_certificates: Option<PathBuf>,
     /// Whether to trust the system's root CAs.

@@ -1,9 +1,9 @@
 //! Decides whether to trust the system's root CAs, and loads them.
 //!
-//! Anyone can get a certificate from a public CA, so the system roots are used only if they are
-//! explicitly enabled or none of the node's files contains a self-signed certificate. Even then, a
-//! peer must match an identity rule or, if there are no rules, have a certificate for a contact
-//! point's host (see [`crate::verify::path`]).
+//! Anyone can get a certificate from a public CA. The system roots are therefore used only if they
+//! are explicitly enabled, or if none of the node's files contains a self-signed certificate. Even
+//! then, a peer must match an identity rule. If there are no rules, the peer's certificate must
+//! cover a contact point's host (see [`crate::verify::path`]).
 
 use std::path::PathBuf;
 
@@ -21,9 +21,12 @@ use crate::x509::signature;
 pub enum SystemRoots {
     /// Trust the system roots only as a fallback.
     ///
-    /// They are used if the node's files contain no self-signed certificate, and either a system CA
-    /// signed one of the listed certificates or the node's own certificate is the only one listed.
-    /// An identity rule or contact host must also be configured.
+    /// The system roots are used if all of the following hold:
+    ///
+    /// * The node's files contain no self-signed certificate.
+    /// * A system CA signed one of the listed certificates, or the node's own certificate is the
+    ///   only one listed.
+    /// * An identity rule or contact host is configured.
     ///
     /// Without this fallback, nodes with certificates from different intermediates of the same
     /// public CA would refuse each other.

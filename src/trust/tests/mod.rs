@@ -175,8 +175,9 @@ fn intermediate_without_root_can_be_anchor() {
     assert_accepted(&node(&[&own, &int], &own_key), &[&leaf]);
 }
 
-/// Returns the two forms of certificate that `openssl x509 -req` creates, before and since OpenSSL
-/// 3.2. With the default answers, the CA and all nodes share one name.
+/// Returns the two forms of certificate that `openssl x509 -req` creates: one from before OpenSSL
+/// 3.2, and one from 3.2 onwards. With the default answers to OpenSSL's prompts, the CA and all
+/// nodes share one name.
 fn openssl_forms() -> [CertBuilder; 2] {
     [
         CertBuilder::v1("same", "same"),

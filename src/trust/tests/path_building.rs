@@ -129,8 +129,8 @@ fn unsupported_critical_extension_is_rejected_with_remedy() {
     }
 }
 
-/// Follows the error's advice by trusting the CA below the one with policyConstraints, after which
-/// the CAs above it no longer matter.
+/// Follows the error's advice and trusts the CA just below the CA with policyConstraints. The CAs
+/// above the trusted one then no longer matter.
 #[test]
 fn certificates_above_anchor_are_ignored() {
     let pki = TestPki::new(&CertBuilder::ca("root", "root"));

@@ -177,8 +177,8 @@ fn pinned_certificate_can_be_revoked() {
     assert_eq!(verdict.unwrap_err().reason(), "revoked");
 }
 
-/// Nodes keep a member whose certificate is merely outside its validity period, so that error must
-/// not take precedence over one that would expel the member.
+/// Nodes keep a member whose certificate is merely outside its validity period, so a date error
+/// must not take precedence over an error that would expel the member.
 #[test]
 fn validity_period_hides_no_revoked_or_removed_ca() {
     const PAST: &str = "251231235959Z";

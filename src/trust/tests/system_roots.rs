@@ -101,7 +101,8 @@ fn system_roots_trust_only_certificates_naming_contact_points() {
     assert_refused(&context, &[&v1], "name-mismatch");
 }
 
-/// Once there is an identity rule, it alone decides, whether or not contact hosts are configured.
+/// Once there is an identity rule, only the rule matters, whether or not contact hosts are
+/// configured.
 #[test]
 fn system_roots_trust_only_certificates_matching_identity_rule() {
     let setup = SystemRootsFixture::new();

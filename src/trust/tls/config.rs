@@ -1,7 +1,7 @@
 //! Builds rustls configurations that use this crate's verifier.
 //!
-//! Only TLS 1.3 is allowed, and early data is disabled. So are session tickets and the session
-//! cache, because a resumed session would bypass the verifier even after the truststore had
+//! Only TLS 1.3 is allowed, and early data is disabled. Session tickets and the session cache are
+//! disabled too, because a resumed session would bypass the verifier even after the truststore had
 //! changed.
 //!
 //! The node's certificate is supplied through a resolver, as rustls would otherwise parse it with

@@ -19,7 +19,7 @@ pub enum VerifyError {
     /// One of the peer's certificates is malformed.
     #[error("the peer's certificate {position} is invalid: {problem}")]
     BadCertificate {
-        /// Its position in the chain, where 1 is the peer's own certificate.
+        /// The certificate's position in the chain, where 1 is the peer's own certificate.
         position: usize,
         /// The parse error.
         problem: CertificateError,

@@ -1,7 +1,7 @@
 //! The only two cases in which a certificate is accepted without webpki validating its path.
 //!
-//! Zeebe's TLS guides and common OpenSSL recipes produce certificates that webpki refuses as a
-//! peer's own:
+//! Zeebe's TLS guides and common OpenSSL recipes produce certificates that webpki refuses as
+//! end-entity certificates:
 //!
 //! 1. **A listed certificate**, typically a self-signed one that all nodes share. The operator
 //!    trusts these exact bytes, so there is no path to validate.

@@ -1,13 +1,13 @@
 //! Identity rules, which decide what member ids a trusted certificate may use.
 //!
 //! Without rules, any trusted certificate can claim any unused member id. Once rules are
-//! configured, a certificate must match at least one, so a naming scheme can be migrated gradually
-//! by listing both the old and new forms. Names that no rule applies to are ignored.
+//! configured, a certificate must match at least one of them. A naming scheme can be migrated
+//! gradually by listing both the old and new forms. Names that no rule applies to are ignored.
 //!
 //! A rule may contain the placeholder `{memberId}`, which is replaced with the peer's claimed id,
 //! escaped so that none of its characters has a special meaning. The id only arrives after the
-//! handshake, in the peer's signed identity. Until then these rules are assumed to match, and they
-//! are enforced when the identity is verified.
+//! handshake, in the peer's signed identity. Until then, rules with the placeholder are assumed to
+//! match. They are enforced when the identity is verified.
 //!
 //! See RFC 6125 §6.4 (host names), SPIFFE X509-SVID §2 (a single URI) and RFC 3986 §2.3 (unreserved
 //! URI characters).
@@ -188,8 +188,8 @@ impl IdentityRules {
         self.rules.is_empty()
     }
 
-    /// Returns whether only some of the rules contain `{memberId}`, in which case the rest offer a
-    /// way around them.
+    /// Returns whether only some of the rules contain `{memberId}`, in which case a peer can avoid
+    /// the id check by matching one of the other rules.
     pub(crate) fn binds_ids_partially(&self) -> bool {
         let binding = self.rules.iter().filter(|rule| rule.has_member_id());
         (1..self.rules.len()).contains(&binding.count())

@@ -205,8 +205,9 @@ impl PathVerifier<'_> {
             .unzip();
         let ders: Vec<_> = intermediates.iter().map(|ca| ca.der().clone()).collect();
 
-        // Checking paths in webpki's callback lets it move on when we refuse one, for example from
-        // an expired CA to its renewed certificate. webpki discards our error, so we save it here.
+        // Paths are checked in webpki's callback so that webpki can move on when we refuse a path,
+        // for example from an expired CA to its renewed certificate. webpki discards our error, so
+        // we save it here.
         let (accepted, refusal) = (RefCell::new(None), RefCell::new(None));
         let check = |found: &VerifiedPath<'_>| {
             let anchor = (anchors.iter()).position(|it| std::ptr::eq(it, found.anchor()));
@@ -255,8 +256,8 @@ impl PathVerifier<'_> {
         let PathError::Invalid(CertExpired { .. } | CertNotValidYet { .. }) = error else {
             return error;
         };
-        // If the periods don't all overlap, favour those closest to now, whose certificates are
-        // more likely to be on the path.
+        // If the validity periods don't all overlap, favour the periods closest to now. Those
+        // certificates are more likely to be on the path.
         let closest =
             |period: ValidityPeriod| self.now.max(period.not_before).min(period.not_after);
         let mut periods: Vec<_> = intermediates.iter().map(|ca| ca.validity()).collect();
@@ -280,7 +281,7 @@ impl PathVerifier<'_> {
         self.check_public_ca(anchor)?;
 
         // webpki applies name constraints only to the subjectAltName, so under a constrained CA we
-        // trust the common name only if it also appears there.
+        // trust the common name only if the subjectAltName lists it too.
         let mut names = CertNames::of(self.leaf.der());
         let is_constrained = cas.iter().any(|ca| ca.extensions().has_name_constraints);
         if is_constrained && !names.common_name().is_some_and(|it| names.lists_host(it)) {

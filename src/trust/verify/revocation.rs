@@ -3,10 +3,10 @@
 //! Entries identify keys because a certificate's hash is easy to change: if (r, s) is a valid ECDSA
 //! signature, so is (r, -s). CAs also often issue new certificates for an existing key.
 //!
-//! Each line of the file holds the SHA-256 of a public key (its SubjectPublicKeyInfo, RFC 5280
-//! §4.1.2.7) as 64 hex digits, with or without colons, optionally followed by a comment. Blank
-//! lines and lines starting with `#` are ignored, and anything else is an error. Lines are
-//! independent of each other, so adding one can never admit anyone.
+//! Each line of the file holds the SHA-256 hash of a public key (its SubjectPublicKeyInfo, RFC 5280
+//! §4.1.2.7). The hash is written as 64 hex digits, with or without colons, and may be followed by
+//! a comment. Blank lines and lines starting with `#` are ignored, and anything else is an error.
+//! Lines are independent of each other, so adding a line can never cause a peer to be accepted.
 //!
 //! A hash inside a comment is also an error, as it was probably appended to a file with no trailing
 //! newline. Commenting out a whole entry is allowed.

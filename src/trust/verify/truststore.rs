@@ -245,10 +245,11 @@ pub(crate) fn check_v3_ca(certificate: &ParsedCertificate) -> Result<(), NotCaRe
 
 /// Checks that a trusted certificate may act as a CA.
 ///
-/// `openssl x509 -req -signkey` creates roots that don't state their purpose: version 1 up to
-/// OpenSSL 3.1, and version 3 with only a key identifier since 3.2. We accept these as CAs if they
-/// are self-signed. That takes a signature check rather than a name comparison, since accepting
-/// OpenSSL's default answers gives the CA and all of its nodes the same name.
+/// `openssl x509 -req -signkey` creates roots that don't state their purpose. Up to OpenSSL 3.1
+/// they are version 1, and since 3.2 they are version 3 with only a key identifier. We accept these
+/// roots as CAs if they are self-signed. Comparing names isn't enough to establish that, since
+/// OpenSSL's default answers give the CA and all of its nodes the same name, so we check the
+/// signature.
 pub(crate) fn check_anchor_ca(certificate: &ParsedCertificate) -> Result<(), NotCaReason> {
     if certificate.extensions().states_purpose() {
         check_v3_ca(certificate)

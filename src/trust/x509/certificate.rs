@@ -146,14 +146,15 @@ pub enum CertificateError {
     },
 }
 
-/// Renewal is never due earlier than this before expiry.
+/// A certificate isn't due for renewal while it has more than this much time left.
 const RENEWAL_MARGIN_MAX: Duration = Duration::from_secs(30 * 86_400);
 
 impl ValidityPeriod {
     /// Returns when renewal is due: 30 days before expiry or with a quarter of the lifetime left,
     /// whichever is later.
     ///
-    /// Automated issuers renew with a third of the lifetime left, so they normally get there first.
+    /// Automated issuers renew with a third of the lifetime left, so they normally renew before
+    /// this time.
     pub(crate) fn renew_by(self) -> Timestamp {
         let lifetime = self.not_after.saturating_since(self.not_before);
         self.not_after - RENEWAL_MARGIN_MAX.min(lifetime / 4)

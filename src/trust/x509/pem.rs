@@ -5,9 +5,9 @@
 //! and nobody notices the empty truststore until a handshake fails. This parser turns every `BEGIN`
 //! into either a block or an error.
 //!
-//! * Text outside blocks is ignored unless it looks like a damaged marker: `BEGIN` or `END` with a
-//!   certificate or key label and at least two dashes on one side. Long dashes count too, since
-//!   word processors substitute them.
+//! * Text outside blocks is ignored unless it looks like a damaged marker. That means `BEGIN` or
+//!   `END` followed by a certificate or key label, with at least two dashes on one side. Long
+//!   dashes count too, since word processors substitute them.
 //! * Markers can appear anywhere in a line, so `-----END X----------BEGIN X-----` is read as two.
 //! * Lines may end in LF, CRLF or CR. Whitespace inside a block is ignored, but the base64 is
 //!   otherwise strict.

@@ -1,8 +1,8 @@
 //! Signature verification for certificates, handshakes and signed identities.
 //!
-//! No cryptography is implemented here. All three use the algorithms from rustls's aws-lc-rs
-//! provider, which rejects SHA-1 and RSA keys under 2048 bits. We call them through webpki's raw
-//! public key API, because webpki can't parse version 1 certificates.
+//! No cryptography is implemented here. All three kinds of signature use the algorithms from
+//! rustls's aws-lc-rs provider, which rejects SHA-1 and RSA keys under 2048 bits. We call them
+//! through webpki's raw public key API, because webpki can't parse version 1 certificates.
 
 use std::ops::RangeInclusive;
 use std::sync::{Arc, LazyLock};
