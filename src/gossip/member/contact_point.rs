@@ -31,8 +31,8 @@ pub enum ContactPointError {
         /// The host that was given.
         host: String,
     },
-    /// The port is followed by a URL path, query or fragment, such as `?token=`. The error doesn't
-    /// include it, since it may contain a secret.
+    /// The port is followed by a URL path, query or fragment, such as `?token=`. The error omits
+    /// that suffix, since it may contain a secret.
     #[error(
         "expected nothing after the port; to pass a join token, use the token setting or write \
          token@host:port"

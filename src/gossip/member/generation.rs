@@ -73,8 +73,8 @@ impl fmt::Display for Generation {
 
 /// The version of a member's record within a generation, known in SWIM as the incarnation number.
 ///
-/// Only the member itself can increment it, which it does to refute a suspicion or announce a
-/// change.
+/// Only the member itself can increment its incarnation. It does so to refute a suspicion or
+/// announce a change.
 #[derive(
     Clone,
     Copy,

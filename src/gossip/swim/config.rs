@@ -26,8 +26,8 @@ pub struct SwimConfig {
     pub awareness_max: u32,
     /// Whether to send refutations immediately instead of waiting for the next gossip tick.
     ///
-    /// Each refutation costs one datagram per recipient. It is sent to every member in clusters of
-    /// up to 64, and to 8 members in larger ones.
+    /// Each refutation costs one datagram per recipient. In clusters of up to 64 members, every
+    /// member is a recipient. In larger clusters, 8 members are.
     pub broadcast_disputes: bool,
     /// Like `broadcast_disputes`, but for changes to this node's own record and for members that
     /// join through this node.
@@ -41,9 +41,10 @@ pub struct SwimConfig {
     /// Maximum suspicion timeout, which is how long a suspect has to refute if no other member
     /// confirms the suspicion.
     ///
-    /// During a mass failure, suspicions are extended so that they expire together, up to this
-    /// timeout or 1.25 times the minimum suspicion timeout, whichever is longer. With the default
-    /// settings, the latter only applies to clusters of about 470 members or more.
+    /// During a mass failure, suspicions are extended so that they expire together. An extended
+    /// suspicion lasts at most this timeout or 1.25 times the minimum suspicion timeout, whichever
+    /// is longer. With the default settings, the second limit is only longer in clusters of about
+    /// 470 members or more.
     pub failure_timeout: Duration,
     /// Number of random members to send updates to on each gossip tick.
     pub gossip_fanout: NonZeroUsize,
@@ -58,19 +59,19 @@ pub struct SwimConfig {
     pub probe_interval: Duration,
     /// How long to wait for a direct ack before probing indirectly and over TCP.
     ///
-    /// This is multiplied by the local health score plus one. Exceeding it doesn't fail the probe:
-    /// acks are accepted until the end of the probe interval, so links with longer round-trip times
-    /// still work.
+    /// This is multiplied by the local health score plus one. A probe doesn't fail when this
+    /// timeout expires: acks are accepted until the end of the probe interval, so links with longer
+    /// round-trip times still work.
     pub probe_timeout: Duration,
     /// Number of independent confirmations needed to reduce the suspicion timeout to its minimum.
     ///
-    /// Must be at most 8, and is capped at max(1, n − 3) in a cluster of n members. If set to 0,
-    /// every suspicion lasts for `failure_timeout`.
+    /// Must be at most 8. In a cluster of n members, the value is also capped at max(1, n − 3). If
+    /// set to 0, every suspicion lasts for `failure_timeout`.
     pub suspicion_confirmations: u32,
     /// Minimum suspicion timeout.
     ///
-    /// In a cluster of n members, the minimum is raised to 3 · max(1, log10 n) · `probe_interval`
-    /// if that is longer, but never beyond `failure_timeout`.
+    /// In a cluster of n members, the effective minimum is this value or 3 · max(1, log10 n) ·
+    /// `probe_interval`, whichever is longer. It never exceeds `failure_timeout`.
     pub suspicion_floor: Duration,
     /// Number of members that try to ping a target before it is suspected, counting both this node
     /// and its relays.
@@ -209,8 +210,8 @@ impl SwimConfig {
         Ok(())
     }
 
-    /// Returns the minimum time to keep a tombstone, even when over the limit, so that records
-    /// still circulating after a mass failure can't resurrect the member.
+    /// Returns the minimum time to keep a tombstone, even when there are too many tombstones. This
+    /// keeps records that are still circulating after a mass failure from resurrecting the member.
     pub(crate) fn tombstone_ttl_min(&self) -> Duration {
         self.failure_timeout.saturating_mul(2)
     }

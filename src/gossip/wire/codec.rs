@@ -1,8 +1,8 @@
 //! A thin wrapper around bincode, which no other module calls directly.
 //!
 //! We use bincode's standard configuration, which is little-endian with variable-length integers.
-//! Its decoding limit measures memory rather than input bytes, counting a sequence as
-//! `size_of::<T>() × len`, so the limit is set to a multiple of [`FRAME_LEN_MAX`].
+//! Its decoding limit measures memory rather than input bytes: a sequence counts as
+//! `size_of::<T>() × len`. We therefore set the limit to a multiple of [`FRAME_LEN_MAX`].
 //!
 //! Types that `phalanx` exports must not implement bincode's traits, or replacing bincode would be
 //! a breaking change. Wire structs encode those fields with `#[bincode(with_serde)]` instead.

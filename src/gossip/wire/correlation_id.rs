@@ -1,8 +1,8 @@
 //! Ids for finding the same connection in both nodes' logs.
 //!
-//! A [`CorrelationId`] is never transmitted. Instead, each end takes the first four bytes of the
-//! SHA-256 hash of `Phalanx correlation v1` and some random bytes, which the dialer sends anyway
-//! before either end can refuse the connection:
+//! A [`CorrelationId`] is never transmitted. Instead, each end hashes `Phalanx correlation v1` and
+//! some random bytes with SHA-256, and keeps the first four bytes of the hash. The random bytes
+//! come from data that the dialer always sends before either end can refuse the connection:
 //!
 //! | connection | random bytes |
 //! |---|---|

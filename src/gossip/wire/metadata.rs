@@ -3,8 +3,8 @@
 //! Gossip isn't encrypted, so anyone can read a record. Records therefore only carry a
 //! [`metadata_digest`], which is the first half of a SHA-256 hash over a random salt and the
 //! metadata. The salt and metadata are only sent over connections, so with TLS an eavesdropper
-//! never learns the salt and can't confirm a guess. The digest also lets a node verify metadata no
-//! matter which member supplied it.
+//! never learns the salt and can't check a guess at the metadata against the digest. The digest
+//! also lets a node verify metadata no matter which member supplied it.
 //!
 //! A [`MetadataDelta`] contains only the keys that changed. The receiver applies it and checks the
 //! result against the same digest.

@@ -59,8 +59,8 @@ impl RefusalCode {
         }
     }
 
-    /// Describes a refusal without repeating itself, using the exact error in `detail` if
-    /// available.
+    /// Describes a refusal, using the exact error in `detail` if available. The code's generic
+    /// meaning is omitted if `detail` already explains the cause.
     #[doc(hidden)]
     #[must_use]
     pub fn describe(self, by_us: bool, detail: Option<&str>) -> String {

@@ -2,9 +2,9 @@
 //!
 //! Hosts that fail simultaneously become suspect one at a time, which would make an application
 //! rebalance after each death. To avoid that, if at least three suspicions are due within three
-//! probe intervals, they all expire with the last one. Batching only applies to clusters of more
-//! than seven members. It never shortens a suspicion, and never extends one beyond the ceiling or
-//! 1.25 times the floor, whichever is longer.
+//! probe intervals, they all expire when the last of them does. Batching only applies to clusters
+//! of more than seven members. It never shortens a suspicion. An extended suspicion lasts at most
+//! the timeout's ceiling or 1.25 times its floor, whichever is longer.
 //!
 //! ```text
 //! a  |-----------------|· · · · ·|

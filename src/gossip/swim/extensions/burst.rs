@@ -1,25 +1,28 @@
 //! Pings many members simultaneously to find every victim of a mass failure.
 //!
 //! Since a node probes one member at a time, the members of a lost rack would become suspect over
-//! several seconds. Worse, repeated probe failures make a node assume that it is unhealthy itself,
-//! so it could take minutes to notice that most of the cluster is gone. To avoid both problems, it
-//! pings a whole sample of members when pings keep timing out after a failed probe or, in a
-//! cluster of more than seven, when two members become suspect within two probe intervals.
+//! several seconds. Worse, a node whose probes keep failing assumes that it is unhealthy itself,
+//! and could take minutes to notice that most of the cluster is gone.
+//!
+//! To avoid both problems, the node pings a whole sample of members in a *burst*. One trigger for a
+//! burst is that pings keep timing out after a failed probe. The other, which only applies to
+//! clusters of more than seven members, is that two members become suspect within two probe
+//! intervals. The next step depends on who acks:
 //!
 //! * If nobody acks, the fault lies with this node and no further action is taken.
 //! * If anyone acks, the node immediately probes each silent member, using a recent responder as a
 //!   relay.
 //! * If most of the sample is still silent half a probe interval later, a larger burst follows. The
-//!   first one is kept small because the acks could tie up a slow node for seconds.
+//!   first burst is kept small because handling its acks could tie up a slow node for seconds.
 //!
-//! A burst never accuses anyone by itself. That only happens when a follow-up probe fails and a
-//! relay can't get an ack either. If the member is already suspect, the accusation counts as a
-//! confirmation.
+//! A burst never accuses anyone by itself. A member is only accused when a follow-up probe fails
+//! and a relay can't get an ack either. If the member is already suspect, the accusation counts as
+//! a confirmation.
 //!
 //! Both triggers are rate-limited so that a single flaky member can't cause one burst after
-//! another. For ten probe intervals after a burst triggered by suspicions, only timeouts from two
-//! different members can start another. A burst triggered by timeouts that turns out to be a false
-//! alarm blocks all bursts for the same period.
+//! another. After a burst triggered by suspicions, there is a cooldown of ten probe intervals,
+//! during which another burst requires timeouts from two different members. If a burst triggered by
+//! timeouts turns out to be a false alarm, all bursts are blocked for ten probe intervals.
 //!
 //! Tested by `lost_rack_changes_view_at_most_twice`.
 
@@ -35,8 +38,8 @@ use phalanx_time::Timestamp;
 
 /// Size of the first burst when it is triggered by timeouts.
 const BURST_SIZE_MIN: usize = 4;
-/// Size of the first burst when it is triggered by suspicions. Every node sends one, so each member
-/// is pinged by about this many nodes regardless of cluster size.
+/// Size of the first burst when it is triggered by suspicions. Every node sends such a burst, so
+/// each member is pinged by about this many nodes regardless of cluster size.
 const BURST_SIZE_AFTER_SUSPICIONS: usize = 16;
 /// Two suspicions trigger a burst if they begin within this many probe intervals.
 const SUSPICION_WINDOW_INTERVALS: u32 = 2;
@@ -111,7 +114,8 @@ impl ProbeBurst {
     pub(crate) fn forget(&mut self, index: MemberIndex) {
         let Self {
             timeouts: _,
-            // Only compared with each other, so a stale index can at worst mistime one burst.
+            // These indices are only compared with each other. At worst, a stale index will mistime
+            // one burst.
             timed_out: _,
             failed_at: _,
             not_before: _,
@@ -236,9 +240,9 @@ impl ProbeHandler<'_> {
                 self.sender.ping_without_updates(*index, nonce, channel);
             }
         } else if burst.pings == PINGS {
-            // Confirmations shorten the suspicion timeout. Only add them when batching will
-            // compensate, or members that pause together would get less time to refute than a
-            // member that pauses alone.
+            // Confirmations shorten the suspicion timeout. Only add them in clusters large enough
+            // for batching to compensate. Otherwise, members that pause together would get less
+            // time to refute than a member that pauses alone.
             let confirms = self.order.len() >= SMALL_CLUSTER_MAX
                 && burst.sampled - burst.acked >= MASS_FAILURE_MIN;
             burst.unacked.retain(|index| {

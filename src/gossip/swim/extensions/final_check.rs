@@ -1,10 +1,10 @@
 //! Pings a suspect one last time before declaring it dead.
 //!
-//! In SWIM, a suspect only survives if gossip happens to carry the accusation to it and the
-//! refutation back in time, which is unreliable when links between sites are broken. Every node
-//! therefore sends the suspect three pings that carry the accusation, one probe timeout (P) apart,
-//! just before the suspicion expires. An ack alone doesn't save the suspect, but the refutation it
-//! carries does.
+//! In SWIM, a suspect only survives if gossip delivers the accusation to it and brings its
+//! refutation back in time. Gossip can't be relied on for this when links between sites are broken.
+//! Just before a suspicion expires, every node therefore sends the suspect three pings that carry
+//! the accusation. The pings are one probe timeout (P) apart. An ack alone doesn't save the
+//! suspect, but a refutation attached to the ack does.
 //!
 //! ```text
 //! start                                  end − 3P     − 2P      − P       end
@@ -117,8 +117,8 @@ impl ProbeHandler<'_> {
     pub(crate) fn check_suspect(&mut self, suspect: MemberIndex, ping: u32, length: CheckLength) {
         let relay = match (ping, length, self.known_relay(suspect)) {
             (0, CheckLength::Short, _) => None,
-            // This relay is only a guess, so use it for the first ping and leave the later ones to
-            // better candidates.
+            // This relay is only a guess, so use it for the first ping and try better candidates
+            // for the later pings.
             (0, CheckLength::Full, _) => self.sample_known_relay(suspect),
             // The direct path is broken, so even a short check needs the relay.
             (_, _, Some(relay)) => Some(relay),

@@ -1,9 +1,10 @@
 //! Treats late acks as a sign that this node is slow.
 //!
 //! An overloaded node still receives its acks, just late. Lifeguard counts those probes as
-//! successes, so the node keeps probing at full speed while ping-reqs and bursts add to its load. A
-//! single late member is probably just far away, but if two different members ack late in a row,
-//! the node raises its local health score and holds off on bursts until an ack arrives on time.
+//! successes, so the node keeps probing at full speed while ping-reqs and bursts add to its load.
+//! If a single member acks late, it is probably just far away. But if two different members ack
+//! late in a row, the node raises its local health score and holds off on bursts until an ack
+//! arrives on time.
 //!
 //! In simulations where three of ten nodes were overloaded, this cut false suspicions and false
 //! deaths by two thirds or more. The cost is that when every round trip exceeds the probe timeout,

@@ -1,8 +1,8 @@
 //! Detects killed processes from their closed connections and closed ports.
 //!
-//! Probing takes seconds to notice that a process was killed, but its kernel gives it away
-//! immediately by closing its connections (FIN) and refusing new ones. A refused connection isn't
-//! enough on its own, since firewalls refuse connections too. However, a firewall can only reset an
+//! Probing takes seconds to notice that a process was killed, but the kernel reacts immediately by
+//! closing the process's connections (FIN) and refusing new ones. A refused connection isn't enough
+//! on its own, since firewalls refuse connections too. However, a firewall can only reset an
 //! established connection, never close it cleanly, so the two signs together prove that the process
 //! has exited:
 //!
@@ -22,10 +22,10 @@
 //! | there was no connection to X, but another member reports it dead | yes |
 //! | none | no |
 //!
-//! A disconnect counts as evidence for `failure_timeout`, and another member's accusation for one
-//! probe interval. The evidence is discarded if the port turns out to be open or X acks a later
-//! ping. A newer record from X only triggers another port check, since the record may have been
-//! delayed on its way through other members.
+//! A disconnect counts as evidence until `failure_timeout` has passed, whereas another member's
+//! accusation only counts for one probe interval. The evidence is discarded early if the port turns
+//! out to be open or X acks a later ping. A newer record from X only triggers another port check,
+//! since the record may have been delayed on its way through other members.
 //!
 //! The kernel closes a killed process's files one at a time, so the listener can briefly outlive
 //! the connections. After a clean close, the port is therefore only considered open if the new
@@ -33,9 +33,10 @@
 //! result before its interval ends.
 //!
 //! Restarting a proxy on this node's side also closes connections and refuses new ones. With UDP,
-//! the final check still reaches X and clears it. Without UDP, the proof requires a *witness*: some
-//! other member that acks a ping sent over a connection after the close. Only port checks started
-//! after that ack count. Otherwise, a node whose proxy restarts would declare every member dead.
+//! the final check still reaches X, which can then refute the suspicion. Without UDP, the proof
+//! requires a *witness*: some other member must ack a ping that was sent over a connection after
+//! X's connection closed. Only port checks started after that ack count as proof. Without this
+//! rule, a node whose proxy restarts would declare every member dead.
 //!
 //! Tested by `crashes_are_detected_within_second` and, for witnesses, the scenario
 //! `own-proxy-restarts-without-udp`.
@@ -66,7 +67,7 @@ pub(crate) struct PortChecks {
     evidence: BTreeMap<MemberIndex, ProcessExitEvidence>,
 }
 
-/// What a refused port would show, given the evidence.
+/// What a refused connection would mean, given the evidence so far.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum EvidenceStrength {
     /// The process has exited.
@@ -151,9 +152,9 @@ impl Swim {
 }
 
 impl ProbeHandler<'_> {
-    /// Requests idle connections to the probe's target and to its mirror image in the probe order.
-    /// This covers every member within half a round, so there will be a connection for the kernel
-    /// to close if either process exits.
+    /// Requests idle connections to the probe's target and to the member at the mirrored position
+    /// in the probe order. Every member is covered within half a round. If the process at either
+    /// end later exits, its kernel will then have a connection to close.
     pub(crate) fn monitor(&mut self, target: MemberIndex) {
         for member in std::iter::once(target).chain(self.order.opposite()) {
             let to = self.sender.view.members.member(member).id().clone();
@@ -230,7 +231,8 @@ impl ProbeHandler<'_> {
     }
 
     /// Returns whether a refused connection can be blamed on the member rather than on a proxy in
-    /// front of this node. If that requires a witness, pings a few members to find one.
+    /// front of this node. If a witness is needed to tell, this method pings a few members to find
+    /// one.
     fn rule_out_own_proxy(&mut self, member: MemberIndex, checked_at: Timestamp) -> bool {
         let view = self.sender.view;
         if view.exchanges_datagrams(view.members.member(member)) {
@@ -275,8 +277,8 @@ impl ProbeHandler<'_> {
         }
     }
 
-    /// Records that a member responded to something sent at `sent_at`, which overrides any older
-    /// evidence that it has exited.
+    /// Records that a member responded to something sent at `sent_at`. The response overrides any
+    /// older evidence that the member's process has exited.
     pub(crate) fn record_alive(&mut self, member: MemberIndex, sent_at: Timestamp) {
         let evidence = self.prober.ports.evidence.get(&member);
         if evidence.is_some_and(|evidence| evidence.is_proof && evidence.since <= sent_at) {
@@ -311,8 +313,8 @@ impl ProbeHandler<'_> {
         if !is_live || view.local.has_left() || !has_capacity {
             return None;
         }
-        // Remote accusations need no wait, as the accuser has either seen the port closed or
-        // already waited much longer.
+        // There is no need to wait after a remote accusation. The accuser has either found the port
+        // closed or already waited much longer than we would.
         let is_closing =
             !is_remote_accusation && self.evidence(member).is_some_and(|it| it.is_proof);
         let wait = if is_closing {

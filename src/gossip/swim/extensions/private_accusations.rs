@@ -1,12 +1,13 @@
 //! Avoids gossiping accusations when this node may be the one at fault.
 //!
 //! A node with a bad network receives no acks and would end up accusing everyone, forcing the whole
-//! cluster to refute. Lifeguard only slows that node down. We go further and keep its accusations
-//! private while its local health is poor or nobody is answering it, unless a nack shows that a
-//! relay can't reach the target either.
+//! cluster to refute. Lifeguard only slows that node down. We go further: while a node's local
+//! health is poor or nobody is answering it, the node keeps its accusations private. The exception
+//! is when a nack shows that a relay can't reach the target either.
 //!
-//! No other member will tell the suspect about a private suspicion, so this node does so on every
-//! gossip tick, both directly and through a relay. It also moves the suspect up the probe order.
+//! Since no other member knows about a private suspicion, this node notifies the suspect itself on
+//! every gossip tick, both directly and through a relay. It also moves the suspect up the probe
+//! order.
 //!
 //! In simulations where one of ten nodes lost 80 % of its packets for two minutes, healthy members
 //! suspected each other 0.2 times per run, against 205 times without this extension.

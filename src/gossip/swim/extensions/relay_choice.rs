@@ -2,8 +2,9 @@
 //!
 //! When a link between two sites breaks, only a few members can still reach both sides, and two
 //! random relays will often miss them. A node therefore remembers which relay last reached each
-//! target. It also always includes the member that responded most recently, because a missing nack
-//! only reflects on this node's health if the relay is up.
+//! target. It also always picks the member that responded most recently as one of the relays. That
+//! member is likely to be up, and a missing nack only says something about this node's health if
+//! the relay is up.
 //!
 //! Tested by `restart_behind_broken_link_kills_nobody`.
 
@@ -79,8 +80,8 @@ impl ProbeHandler<'_> {
         relay.filter(|relay| self.sender.view.members.version(*relay).state.is_live())
     }
 
-    /// Borrows the known relay for a random member. A relay that can reach one member behind a
-    /// broken link can probably reach the target too.
+    /// Picks the known relay of some other, randomly chosen member. A relay that can reach one
+    /// member behind a broken link can probably reach the target too.
     pub(crate) fn sample_known_relay(&mut self, target: MemberIndex) -> Option<MemberIndex> {
         let members = &self.sender.view.members;
         let relays = self.prober.relay_history.known_relays.values().copied();

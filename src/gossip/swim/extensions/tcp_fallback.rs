@@ -4,8 +4,8 @@
 //! with its ping-reqs, a node therefore pings the target over a connection. If only that ping is
 //! acked, all gossip with the member switches to the connection until it acks a datagram again.
 //!
-//! If the member refuses the handshake because it is busy or hasn't heard of this node yet, it is
-//! evidently up, so the probe ends without an accusation.
+//! A member may refuse the handshake because it is busy or hasn't heard of this node yet. Such a
+//! refusal shows that the member is up, and the probe ends without an accusation.
 //!
 //! Tested by the scenario `udp-blocked-everywhere`.
 

@@ -1,8 +1,8 @@
 //! Probes members that this node considers alive but a peer considers dead.
 //!
-//! A node never adopts a peer's verdict. If it missed the gossip about a death, typically during a
-//! partition, it would keep the member alive until its next regular probe, which could be minutes
-//! away.
+//! A node never adopts a peer's verdict. If the node missed the gossip about a death, typically
+//! during a partition, it would consider the member alive until the member's next regular probe,
+//! which could be minutes away.
 //!
 //! A port check would be quicker but unsafe: after a partition, most tombstones belong to healthy
 //! members, and a firewall rejecting the check would make them look dead.
@@ -14,7 +14,7 @@ use crate::swim::probe::prober::ProbeHandler;
 use crate::swim::state::index::MemberIndex;
 
 /// Tombstones stop triggering probes once this many probes are in flight. A sync after a partition
-/// can deliver hundreds, and any genuine deaths will come up again in the next sync.
+/// can deliver hundreds of tombstones, and any genuine deaths will come up again in the next sync.
 pub(crate) const TOMBSTONE_PROBES_MAX: usize = 32;
 
 impl ProbeHandler<'_> {

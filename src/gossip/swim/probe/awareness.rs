@@ -54,8 +54,8 @@ impl LocalHealth {
             // Lifeguard subtracts 1 for a successful probe.
             HealthEvent::ProbeSucceeded => -1,
             // Lifeguard adds 1 for a failed probe and 1 for each missed nack. We add nothing if any
-            // nack arrived, since that shows that our network works and that the relay can't reach
-            // the target either.
+            // nack arrived. A nack shows that our network works and that the relay can't reach the
+            // target either.
             HealthEvent::ProbeFailed { has_nack: true, .. } => 0,
             HealthEvent::ProbeFailed { nacks_missing, .. } => {
                 nacks_missing.saturating_add(1).cast_signed()
@@ -70,7 +70,7 @@ impl LocalHealth {
 
             // The remaining events aren't in the paper.
             HealthEvent::WokeLate => 1,
-            // Distant members ack late too, so this alone never makes a node unhealthy.
+            // Since distant members ack late too, late acks alone never make a node unhealthy.
             HealthEvent::LateAcks => i32::from(self.score + 1 < UNHEALTHY_SCORE),
             // The member really was dead, so its failed probes weren't this node's fault after all.
             HealthEvent::DeclaredDeath => -3,

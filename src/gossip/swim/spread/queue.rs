@@ -161,8 +161,8 @@ impl UpdateQueue {
             for update in too_long.into_iter().rev() {
                 list.push_front(update);
             }
-            // Only now add the updates sent from the previous list. Adding them before reading this
-            // list would have sent them twice.
+            // Add the updates that were just sent from the previous list. If we had added them
+            // before reading this list, they would have been sent twice.
             self.requeue(transmissions, std::mem::replace(&mut written, sent));
         }
         self.requeue(lists, written);
@@ -242,7 +242,7 @@ impl UpdateQueue {
     /// so that lesser-known updates go out sooner.
     ///
     /// With a shorter queue, every member sends each update the full number of times, as in the
-    /// published protocols, which makes it very unlikely that anyone misses one.
+    /// published protocols. It is then very unlikely that any member misses an update.
     pub(crate) fn is_long(&self) -> bool {
         const LONG_QUEUE_LEN: usize = 256;
         self.len() >= LONG_QUEUE_LEN

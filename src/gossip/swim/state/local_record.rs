@@ -13,12 +13,12 @@
 //! | accusation against an earlier incarnation in this generation | resend the current record, which the accuser has missed |
 //! | anything else that is older | ignore it |
 //!
-//! A forged record or accusation can therefore be superseded at the cost of an incarnation or a
-//! generation. However, `phalanx-protocol` takes a later generation to mean that another process
-//! has this id, and stops the node.
+//! This node can therefore supersede a forged record or accusation by moving to a new incarnation
+//! or generation. However, `phalanx-protocol` treats a record from a later generation as a sign
+//! that another process has this id, and stops the node.
 //!
-//! An accusation against an incarnation that this node never issued and can't exceed is safe to
-//! ignore, since every other member ignores it too.
+//! An accusation may name an incarnation that this node never issued and can't exceed. It is safe
+//! to ignore such an accusation, since every other member ignores it too.
 
 use std::fmt;
 use std::sync::Arc;
@@ -188,9 +188,9 @@ impl LocalRecord {
         self.has_left
     }
 
-    /// Moves to a higher incarnation. If there is none, requests a new generation, but only if
-    /// other members might accept the update, meaning that it is a record or accuses this node's
-    /// current version.
+    /// Moves to a higher incarnation. If that isn't possible and other members might accept the
+    /// update, this requests a new generation instead. Other members might accept any record, but
+    /// only accept an accusation if it names this node's current version.
     fn bump_incarnation(
         &mut self,
         now: Timestamp,
@@ -223,7 +223,8 @@ impl LocalRecord {
         true
     }
 
-    /// Requests a generation higher than `above`, unless one has already been requested.
+    /// Requests a generation higher than `above`, unless such a generation has already been
+    /// requested.
     fn request_generation(&mut self, context: &mut SwimContext, above: Generation) {
         if self.generation_requested < Some(above) {
             self.generation_requested = Some(above);

@@ -1,8 +1,9 @@
 //! Tracks members that haven't acked since this node resumed from being suspended.
 //!
-//! A node that resumes after several minutes still believes in members that have since left. If the
-//! rest of the cluster has restarted in the meantime, it has no tombstones for them and would add
-//! them back. To prevent this, a stale member's record is left out of both gossip and sync pages.
+//! When a node resumes after several minutes, its view still lists members that have since left. If
+//! the rest of the cluster has restarted in the meantime, the other nodes have no tombstones for
+//! those members and would add them back. To prevent this, a stale member's record is left out of
+//! both gossip and sync pages.
 //!
 //! Updates that were sitting in the node's socket buffers are just as old as its view, so members
 //! discovered right after resuming are also considered stale.
@@ -39,14 +40,14 @@ impl StaleMembers {
         };
     }
 
-    /// Returns the members to ping, only once per suspension.
+    /// Returns the members to ping. They are only returned once after each suspension.
     pub(crate) fn poll_ping(&mut self) -> Option<Vec<MemberIndex>> {
         let is_due = std::mem::take(&mut self.is_ping_due);
         is_due.then(|| self.members.iter().copied().collect())
     }
 
-    /// Handles the first record of a member that wasn't live in this generation before. Returns
-    /// whether the member is stale.
+    /// Handles the record of a member that has just joined, restarted or come back. Returns whether
+    /// the member is stale.
     pub(crate) fn handle_join(&mut self, now: Timestamp, index: MemberIndex) -> bool {
         if now < self.backlog_until {
             self.members.insert(index);

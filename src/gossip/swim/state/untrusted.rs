@@ -1,8 +1,8 @@
 //! Tracks members that other nodes trust but this node doesn't.
 //!
 //! Untrusted members aren't listed, receive no messages and produce no events. They are still
-//! included in the view hash and in digests, because otherwise this node's view would never match
-//! that of a peer that trusts them, however often the two synced.
+//! included in the view hash and in digests. Otherwise, this node's view would never match the view
+//! of a peer that trusts them, however often the two nodes synced.
 
 use std::collections::BTreeMap;
 
@@ -65,8 +65,8 @@ impl UntrustedMembers {
         }
     }
 
-    /// Applies an untrusted member's record if it supersedes both the stored record and `current`,
-    /// the version in the member table.
+    /// Stores an untrusted member's record if it supersedes both the record already stored here and
+    /// `current`, which is the version in the member table.
     pub(crate) fn update(&mut self, record: MemberRecord, current: Option<MemberVersion>) {
         let version = record.version();
         let known = self.version(record.id.as_str());

@@ -73,8 +73,8 @@ fn gossip_stops_at_retransmit_limit() {
 }
 
 /// In a long queue, receiving an update counts as sending it, but that mustn't suppress
-/// confirmations that other members still need. With n = 6, it takes three to fully confirm a
-/// suspicion.
+/// confirmations that other members still need. With n = 6, it takes three confirmations to fully
+/// confirm a suspicion.
 #[test]
 fn suspicion_is_gossiped_until_fully_confirmed() {
     for (accusers, is_full) in [

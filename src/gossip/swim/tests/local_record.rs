@@ -66,7 +66,7 @@ fn ack_to_accusing_ping_carries_refutation() {
     assert!(matches!(first, UpdateRef::Record(sent) if sent.incarnation.get() == 1));
 }
 
-/// After a pause, a node works through a backlog of pings before it gets to those from a final
+/// After a pause, a node works through a backlog of pings before it reaches the pings of a final
 /// check. This once caused a false death with seed 1 of the `pause-20-of-100` verdict.
 #[test]
 fn repeated_accusations_each_get_the_refutation() {
