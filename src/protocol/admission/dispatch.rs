@@ -95,8 +95,8 @@ impl Admission {
                 return Err(RefusalCode::WrongMember);
             }
             LinkOwner::Check { check, .. } => {
-                // We've authenticated the listener, and it wouldn't have sent its hello without
-                // authenticating us.
+                // Both sides are authenticated: we've verified the listener, and the listener only
+                // sends its hello after verifying us.
                 let fault = None;
                 context
                     .actions

@@ -1,9 +1,9 @@
 //! Schedules identity verification and caches the results.
 //!
 //! Verification is expensive, so only so many can run at a time and the rest are queued. Handshakes
-//! share [`VERIFICATIONS_MAX`] slots, with at most one per source address, while identities fetched
-//! from members have a separate pool of the same size. Verified identities are cached until their
-//! certificates expire, so each normally only needs to be fetched and verified once.
+//! share [`VERIFICATIONS_MAX`] slots, and each source address may use at most one slot. Identities
+//! fetched from members have a separate pool of the same size. Verified identities are cached until
+//! their certificates expire, so each normally only needs to be fetched and verified once.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::net::IpAddr;
@@ -80,8 +80,8 @@ impl VerifiedIdentity {
         &self.claims
     }
 
-    /// Returns the SHA-256 hash of the certificate's public key, to which a member's id is bound
-    /// while it's live.
+    /// Returns the SHA-256 hash of the certificate's public key. While a member is live, its id is
+    /// bound to this key.
     #[must_use]
     pub const fn key(&self) -> &[u8; 32] {
         &self.key
@@ -112,8 +112,8 @@ impl VerifiedIdentity {
 pub struct IdentityInterner(Arc<Mutex<BTreeMap<IdentityDigest, Weak<VerifiedIdentity>>>>);
 
 impl IdentityInterner {
-    /// Returns another node's copy of an equal identity if there is one, or else stores and returns
-    /// this one.
+    /// Returns the shared copy of an identity. If no node has stored an equal identity yet,
+    /// `verified` becomes the shared copy.
     fn intern(&self, verified: VerifiedIdentity) -> Arc<VerifiedIdentity> {
         let mut interned = self.0.lock();
         let slot = interned.entry(verified.hash.digest()).or_default();

@@ -139,8 +139,8 @@ pub(super) enum LinkOwner {
     Member(MemberId),
     /// An outgoing message connection.
     Messages(MemberId),
-    /// A check whether another generation of a joiner still answers at its old address, with the
-    /// given timeout.
+    /// A dial to a joiner's old address, to see whether another generation still answers there. The
+    /// duration is the timeout.
     OldAddress(JoinId, Duration),
     /// A member connection that has been handed over to `Membership`.
     Authenticated,

@@ -87,8 +87,8 @@ impl LinkTable {
         let purpose = task.purpose().expect("every dial has a purpose");
         let link = LinkId::dialed(self.dialed);
         self.dialed += 1;
-        // Drivers should allow one handshake timeout each for TCP and TLS. This is a backstop for
-        // those that don't enforce it.
+        // Drivers should allow one handshake timeout each for TCP and TLS. This deadline is a
+        // backstop for drivers that don't enforce those timeouts.
         let handshake_timeout = context.local.options().handshake_timeout;
         let timeout = task
             .timeout(handshake_timeout)
@@ -210,8 +210,9 @@ impl LinkTable {
         let is_expected = match (end.code(), handshake.and_then(LinkHandshake::purpose)) {
             // It's normal for a node's own address to be among its contact points.
             (RefusalCode::OwnAddress, _) => true,
-            // A dry run that uses a running node's settings ends up dialing that node, as does its
-            // dial-back. When a real join fails this way, the contact point reports it instead.
+            // A dry run that uses a running node's settings ends up dialing that node, and so does
+            // the contact point's dial-back. When a real join fails this way, the contact point
+            // reports the failure instead.
             (RefusalCode::MemberIdInUse, Some(LinkPurpose::DryRun(addr))) => {
                 by_us && addr == context.local.options().advertised
             }
@@ -392,7 +393,7 @@ impl LinkTable {
         LinkInputOutcome::Nothing
     }
 
-    /// Replies to the dialer's hello with our own, which tells it that we've authenticated it.
+    /// Replies with our own hello, which tells the dialer that we've authenticated it.
     pub(super) fn send_hello(
         &mut self,
         context: &mut AdmissionContext<'_>,

@@ -1,8 +1,9 @@
 //! A cluster-wide shared secret that acts as a second factor for joining.
 //!
 //! The token itself is never sent. Instead, each side proves that it knows the token by computing
-//! an HMAC-SHA-256 over a statement that identifies the connection and its own side of it, so the
-//! proof can't be replayed elsewhere. See "Joining" in `docs/reference/protocol.md`.
+//! an HMAC-SHA-256 over a statement. The statement identifies the connection and the side making
+//! the proof, which keeps the proof from being replayed elsewhere. See "Joining" in
+//! `docs/reference/protocol.md`.
 
 use std::fmt;
 use std::sync::Arc;

@@ -59,9 +59,9 @@ pub enum MembershipOutput {
     /// Take over a message connection.
     ///
     /// The handshake is complete and the peer is a live member, so no more frames will be
-    /// exchanged. When the connection shuts down, call [`super::Membership::disconnect`], or report
-    /// [`super::LinkChange::Closed`] if it was lost. The state machine may also ask you to close it
-    /// with [`MembershipOutput::Close`].
+    /// exchanged. If the connection shuts down cleanly, call [`super::Membership::disconnect`]. If
+    /// it is lost, report [`super::LinkChange::Closed`] instead. The state machine may also ask you
+    /// to close it with [`MembershipOutput::Close`].
     HandOver {
         /// The connection to take over.
         link: LinkId,

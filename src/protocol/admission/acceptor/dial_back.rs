@@ -44,8 +44,8 @@ impl JoinAcceptor {
         self.refuse(context, links, join, refusal);
     }
 
-    /// Charges one dial to the rate limit for this joiner and address, returning `false` if it's
-    /// exhausted.
+    /// Counts one dial against the rate limit for this joiner and address. Returns `false` if the
+    /// limit has been reached.
     pub(super) fn try_reserve_dial(
         &mut self,
         now: Timestamp,
@@ -109,7 +109,8 @@ impl JoinAcceptor {
     ) -> Result<(), RefusalCode> {
         let pending = self.pending.get(&join).ok_or(RefusalCode::NotPending)?;
         // A dial-back can outlive its join, and joiners choose their own join ids. A later join
-        // could reuse the id with a different address, which this connection says nothing about.
+        // could reuse the id with a different address, and this connection would prove nothing
+        // about that address.
         if pending.stage != PendingJoinStage::DialingBack(link) {
             return Err(RefusalCode::NotPending);
         }
@@ -187,8 +188,8 @@ impl JoinAcceptor {
 }
 
 impl PendingJoin {
-    /// Returns whether a dry run's dial-back was answered by a node that knew nothing about it.
-    /// This is expected when `phalanx doctor` is run alongside a live node.
+    /// Returns whether a dry run's dial-back was answered by a node that knew nothing about the dry
+    /// run. This is expected when `phalanx doctor` is run alongside a live node.
     pub(super) fn has_reached_running_node(&self, cause: Option<RefusalCode>) -> bool {
         self.is_dry_run && cause == Some(RefusalCode::NotPending)
     }

@@ -409,8 +409,8 @@ fn unknown_frame_ends_incomplete_handshake() {
     }
 }
 
-/// The joiner hasn't proved that it knows the join token yet, so its connection is limited in both
-/// bytes and time.
+/// The joiner hasn't proved that it knows the join token yet, so both the bytes it may send and the
+/// time it may take are limited.
 #[test]
 fn unknown_frames_prolong_no_join() {
     for (len, code) in [

@@ -58,7 +58,7 @@ impl IdentityVerifier {
             return;
         }
         // Don't remove a member over this. If its certificate was valid before, our clock must have
-        // gone backwards, and otherwise the certificate will become valid in time.
+        // gone backwards. If not, the certificate will eventually become valid.
         if code == RefusalCode::CertificateNotYetValid {
             return;
         }

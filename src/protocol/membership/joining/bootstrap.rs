@@ -1,13 +1,13 @@
 //! Dials the contact points while this node is alone.
 //!
 //! Dialing happens in rounds, with exponential backoff in between. Each round resolves every
-//! contact point afresh and tries each address. Once all of them have a result, it decides whether
-//! any refusals are permanent (see "Refusals" in `docs/reference/protocol.md`).
+//! contact point afresh and tries each address. Once every address has a result, the node decides
+//! whether any refusals are permanent (see "Refusals" in `docs/reference/protocol.md`).
 //!
 //! Dialing a host that no longer exists hangs until the handshake times out, which mustn't hold up
-//! the other addresses. Any dial that stays silent for a second therefore makes room for two more.
-//! While a round is waiting on silent dials or a slow lookup, it also retries addresses that were
-//! busy or failed immediately.
+//! the other addresses. Whenever a dial stays silent for a second, the node may therefore start two
+//! more dials. While a round is waiting on silent dials or a slow lookup, it also retries addresses
+//! that were busy or failed immediately.
 //!
 //! Since DNS caches can serve stale addresses for a while, host names are also re-resolved at a
 //! fixed interval, and any new address immediately starts a new round.
@@ -119,7 +119,8 @@ enum ContactAttemptState {
     Silent,
     /// The peer has authenticated and the join is under way.
     Joining,
-    /// Holds the outcome, and when to retry if the round is still being held up by then.
+    /// Holds the outcome and a retry time. The address is only retried if the round is still held
+    /// up at that time.
     Ended(ContactOutcome, Option<Timestamp>),
 }
 

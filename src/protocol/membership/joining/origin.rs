@@ -18,8 +18,8 @@ use crate::membership::output::Event;
 use phalanx_gossip::member::{ClusterInfo, ClusterOrigin, MemberId};
 use phalanx_time::Timestamp;
 
-/// Origins created less than this far apart are treated as the same cluster if they meet within
-/// [`FORMATION_WINDOW`].
+/// Two origins are treated as the same cluster if they were created less than this far apart, and
+/// the newer origin is younger than [`FORMATION_WINDOW`].
 ///
 /// The first nodes of a new cluster may accept each other concurrently, briefly creating several
 /// origins. This is roughly how long a join takes.
@@ -57,7 +57,7 @@ pub(super) struct LostMember {
 pub(super) enum ClusterMatch {
     Same,
     Other(ClusterOrigin),
-    /// The peer has never met another member, and we can't prove that it's the one we lost. A
+    /// The peer has never met another member, and we can't prove that it's the member we lost. A
     /// restarted member looks like this until it has joined through its own contact points.
     Unknown,
 }
@@ -80,8 +80,8 @@ impl ClusterOriginTracker {
         }
     }
 
-    /// Returns the origin to send to a joiner: ours if we have one, otherwise the joiner's, or
-    /// failing that a new one.
+    /// Returns the origin to send to a joiner. This is our own origin if we have one, and otherwise
+    /// the joiner's. If neither node has an origin, a new one is used.
     pub(in crate::membership) fn origin_for_join(
         &mut self,
         now: Timestamp,
@@ -142,8 +142,8 @@ impl ClusterOriginTracker {
             .is_some_and(|ours| are_distinct_clusters(now, ours, theirs))
     }
 
-    /// Decides whether a peer belongs to our cluster after it answered at the former address of a
-    /// member or contact point.
+    /// Decides whether the peer that answered at a member's or contact point's former address
+    /// belongs to our cluster.
     pub(super) fn classify_peer(
         &self,
         certificates: &MemberCertificates<'_>,

@@ -10,11 +10,12 @@
 //! * The dead member that has gone longest without an attempt, relative to how long it has been
 //!   dead. This way, recent deaths are retried often and older ones less and less.
 //!
-//! If an address refuses us permanently, we back off for as long as it has been refusing, up to ten
-//! minutes, to avoid filling the logs on either side.
+//! If an address refuses us permanently, we back off to avoid filling the logs on either side. The
+//! backoff equals the time since the first refusal, but is capped at ten minutes.
 //!
-//! Killed processes often restart right away, at either their old address or a contact point's, so
-//! about three members also try both within the first few seconds.
+//! Killed processes often restart right away, at either their old address or a contact point's
+//! address. About three members therefore try both addresses within the first few seconds after a
+//! death.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -43,8 +44,8 @@ pub(super) const TLS_MISMATCH_BACKOFF_MAX: Duration = Duration::from_secs(5);
 const BACKOFF_ENTRIES_MAX: usize = 2 * ADDRESS_BOOK_LEN_MAX;
 /// Average number of members that redial a dead member in the first few seconds.
 const EARLY_DIALERS: usize = 3;
-/// Early redials run from `EARLY_FIRST` to `EARLY_LAST` after the death, doubling each time for a
-/// total of five attempts.
+/// The first early redial is made `EARLY_FIRST` after the death. That delay doubles for each
+/// further redial until it reaches `EARLY_LAST`, giving five attempts in total.
 const EARLY_FIRST: Duration = Duration::from_millis(250);
 const EARLY_LAST: Duration = Duration::from_secs(4);
 
@@ -75,8 +76,8 @@ struct ResolvedContact {
 }
 
 impl ResolvedContact {
-    /// Returns the least recently tried address, skipping our own, those of live members and any
-    /// we're backing off from.
+    /// Returns the least recently tried address, skipping our own address, live members' addresses
+    /// and any address that we're backing off from.
     fn next(
         &self,
         context: &MembershipContext<'_>,
@@ -271,8 +272,8 @@ impl PartitionHealer {
 
 /// The last known addresses of dead members.
 ///
-/// We keep the most recent deaths plus a random sample of earlier ones. However many members die
-/// before or after a partition, it's then very likely that some node still has an address on the
+/// We keep the most recent deaths plus a random sample of earlier ones. No matter how many members
+/// die before or after a partition, some node will then very likely still have an address on the
 /// other side.
 #[derive(Debug, Default)]
 pub(super) struct DeadMemberAddresses {

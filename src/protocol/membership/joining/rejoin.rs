@@ -48,7 +48,7 @@ impl JoinCoordinator {
     }
 
     /// Joins through a missing member's address. If a contact point last resolved to that address,
-    /// it's looked up again to see whether it still does.
+    /// the contact point is resolved again to see whether it still points there.
     fn join_lost_member(
         &mut self,
         context: &mut MembershipContext<'_>,
@@ -158,8 +158,8 @@ impl JoinCoordinator {
             .classify_peer(&certificates, peer, lost.as_ref());
         if let (ClusterMatch::Other(_) | ClusterMatch::Unknown, Some(lost)) = (cluster_match, &lost)
         {
-            // If we still consider the member alive, answers from this other node mustn't keep it
-            // from becoming suspect.
+            // If we still consider the member alive, answers from the node now at its address
+            // mustn't keep the member from becoming suspect.
             table.mark_address_reused(lost.id.clone());
         }
         if let ClusterMatch::Other(origin) = cluster_match {

@@ -1,9 +1,9 @@
 //! Detects contact points that disagree with this node about whether to use TLS.
 //!
 //! No node accepts both TLS and plaintext, so a rolling update between the two temporarily splits
-//! the cluster. Orchestrators wait for each node to become ready before updating the next, so
-//! [`MembershipOptions::ready_on_tls_mismatch`] lets a node become ready without its contact points
-//! in this situation.
+//! the cluster. Orchestrators wait for each node to become ready before updating the next. To keep
+//! the update moving, [`MembershipOptions::ready_on_tls_mismatch`] lets a node become ready even
+//! though its contact points use the other mode.
 //!
 //! [`MembershipOptions::ready_on_tls_mismatch`]: crate::membership::MembershipOptions::ready_on_tls_mismatch
 

@@ -9,8 +9,8 @@
 //! # Stalled connections
 //!
 //! A connection can look open yet deliver nothing, for example if a firewall has dropped its state.
-//! To detect this, each request is sent right behind a ping, without waiting for the ack. Since the
-//! ack is small and arrives first, a large or slow reply can't be mistaken for silence.
+//! To detect this, we send a ping just before each request, without waiting for the ack in between.
+//! Since the ack is small and arrives first, a large or slow reply can't be mistaken for silence.
 //!
 //! ```text
 //!          Ping                   silent for stall_timeout           silent for handshake_timeout
@@ -18,13 +18,14 @@
 //!   └──<── acked ─────┘└──────────<── any bytes ───────────┘
 //! ```
 //!
-//! A stalled connection is given no new work, and its requests are retried on another. We keep it
-//! open for a while, though, because the member may only be paused, and seeing the connection close
-//! would tell us that its process has been killed.
+//! A stalled connection is given no new work, and its requests are retried on another connection.
+//! We keep the stalled connection open for a while, though, because the member may only be paused.
+//! If its process is then killed, we will find out by seeing the connection close.
 //!
 //! If a new connection works while the old one is still silent, the member can't be paused, and a
-//! firewall has probably dropped our other connections too. They are all treated as stalled until
-//! they ack a ping, which saves a fetch from timing out on each of its peers in turn.
+//! firewall has probably dropped our other connections too. All of those connections are treated as
+//! stalled until they ack a ping. Otherwise, a fetch would have to time out on each of its peers in
+//! turn.
 //!
 //! The stall timeout scales with the member's recent round-trip times. Otherwise, every ping to an
 //! overloaded member would trigger a new handshake and add to its load.
@@ -66,8 +67,9 @@ pub(in crate::membership) enum Received {
 
 /// Returns when to start another dial alongside the one started at `dialed_at`.
 ///
-/// The delay grows with how long the work has been waiting, as given by `waits_since`. Dials thus
-/// back off for a long-waiting request, but stay frequent while new work keeps arriving.
+/// The delay grows with how long the work has been waiting, as given by `waits_since`. If a single
+/// request keeps waiting, dials therefore become less frequent. If new work keeps arriving, they
+/// stay frequent.
 #[must_use]
 pub fn hedge_at(dialed_at: Timestamp, waits_since: Timestamp) -> Timestamp {
     dialed_at + (dialed_at.saturating_since(waits_since) * 2).max(HEDGE_DELAY)
@@ -79,12 +81,12 @@ pub(super) struct LivenessCheck {
     unacked_pings: u32,
     /// When the first ping was sent. Cleared when its ack arrives.
     first_ping_at: Option<Timestamp>,
-    /// When to mark the connection as stalled, or to close it if it already is. If no pings are
-    /// outstanding, this is instead when it becomes usable again.
+    /// When to mark the connection as stalled or, if it is already stalled, when to close it. If no
+    /// pings are outstanding, this is instead when the connection becomes usable again.
     deadline: Option<Timestamp>,
     is_stalled: bool,
     /// Set if this connection timed out itself, rather than being presumed stalled because another
-    /// did.
+    /// connection timed out.
     has_timed_out: bool,
 }
 
@@ -271,8 +273,9 @@ impl PeerTable {
             // too. Don't ping them yet, in case the member is just paused.
             self.stall_idle_links(now, None, |id| *id == peer);
             let is_cut_off = self.member_links(&peer).all(|it| self.is_stalled(it.1));
-            // A node that is on its way out only dials on demand. When many nodes leave together,
-            // stalls come from overload, which more handshakes would make worse.
+            // A draining or leaving node only dials on demand. When many nodes leave together,
+            // connections stall because of overload, and more handshakes would make the overload
+            // worse.
             let is_staying = context.swim.local().record().lifecycle == Lifecycle::Active;
             if is_cut_off && is_staying && context.is_live(&peer) {
                 self.ensure_dialed(context, &peer);
@@ -295,8 +298,8 @@ impl PeerTable {
             && end == DisconnectKind::Lost;
         if let Some(closed) = self.remove(link, Some(end)).filter(|_| is_reset) {
             let peer = closed.peer.clone();
-            // Use a timeout rather than waiting for a new connection, which a firewall might
-            // refuse.
+            // End the stall after a timeout instead of waiting for a new connection to open, since
+            // a firewall might refuse new connections.
             self.stall_idle_links(now, Some(now + STALL_TIMEOUT), |id| *id == peer);
         }
     }

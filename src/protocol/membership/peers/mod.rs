@@ -126,8 +126,9 @@ impl Peers {
         peer: &MemberId,
         code: RefusalCode,
     ) -> bool {
-        // `JoinFirst` always counts. On a slow path, every dial is hedged before its refusal
-        // arrives, so we'd otherwise never learn that we need to rejoin.
+        // `JoinFirst` counts as a failure even if a newer dial has started. On a slow path, every
+        // dial is hedged before its refusal arrives, and we'd otherwise never learn that we need to
+        // rejoin.
         let counts = self.table.fail_dial(link, peer) || code == RefusalCode::JoinFirst;
         if counts {
             self.requests.handle_dial_failed(&self.table, peer, code);

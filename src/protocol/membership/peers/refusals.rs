@@ -47,8 +47,8 @@ impl FailedHandshake {
     /// Converts a refusal from admission.
     ///
     /// A node joins through several contact points concurrently, so it can become a member, leave
-    /// and exit while one of them is still dialing it back. That says nothing about its address,
-    /// and is recorded as [`RefusalCode::Leaving`].
+    /// and exit while one of them is still dialing it back. The failed dial-back says nothing about
+    /// the node's address, and is recorded as [`RefusalCode::Leaving`].
     pub(in crate::membership) fn new(
         context: &MembershipContext<'_>,
         refusal: &LinkRefusal,
@@ -73,8 +73,8 @@ impl FailedHandshake {
     }
 
     /// Returns whether the refusal is part of normal operation and not worth reporting. That covers
-    /// clean closes, leaving nodes, peers that are told to join first, and membership-only
-    /// nodes, whose callers get the code as an error.
+    /// clean closes, leaving nodes and peers that are told to join first. It also covers members
+    /// without messaging, since the caller already gets that code as an error.
     const fn is_routine(&self) -> bool {
         matches!(
             self.code,

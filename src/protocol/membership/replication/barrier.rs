@@ -12,11 +12,11 @@
 //!
 //! The poll has no effect on B, which receives the update through gossip as usual.
 //!
-//! Joiners complicate this, since one may have copied B's view just before the update arrived. B
-//! therefore withholds its confirmation while any joiner has its view but isn't a member yet, and A
-//! likewise waits for its own joiners. A also ignores the confirmation until it knows every member
-//! B listed, which ensures that it polls them too. Any view B sends after confirming will already
-//! contain the update.
+//! Joiners complicate this, since a joiner may have copied B's view just before the update arrived.
+//! B therefore withholds its confirmation while any joiner has received B's view but isn't a member
+//! yet, and A likewise waits for its own joiners. A also ignores the confirmation until it knows
+//! every member that B listed, which ensures that A polls those members too. Any view B sends after
+//! confirming will already contain the update.
 
 use std::collections::BTreeMap;
 

@@ -21,7 +21,7 @@ use phalanx_gossip::wire::hash::short_hash;
 /// * It isn't draining and hasn't left.
 /// * Its metadata, if any, has arrived, so that filters won't overlook it. After an ordinary
 ///   update, the old metadata is used until the new version arrives. After a restart, the member is
-///   left out until then, since its role may have changed.
+///   left out until its new metadata arrives, since its role may have changed.
 ///
 /// Nodes may briefly disagree after a failure, but their views soon converge.
 ///
@@ -32,9 +32,9 @@ use phalanx_gossip::wire::hash::short_hash;
 ///
 /// [`LiveView::owner`] uses rendezvous hashing (D. G. Thaler and C. V. Ravishankar, *Using
 /// Name-Based Mappings to Increase Hit Rates*, IEEE/ACM Transactions on Networking 6(1), 1998),
-/// which computes a weight for every member and assigns the key to the highest. A new member takes
-/// an equal share of keys from each existing member, and when a member leaves or dies, only its own
-/// keys move.
+/// which computes a weight for every member and assigns the key to the member with the highest
+/// weight. A new member takes an equal share of keys from each existing member, and when a member
+/// leaves or dies, only its own keys move.
 ///
 /// Ownership depends only on the member ids and the key's bytes. The algorithm is stable across
 /// releases, so you can reimplement it in other languages. It uses unsigned 64-bit integers,
@@ -76,8 +76,8 @@ pub struct LiveView {
 
 /// A member in a [`LiveView`].
 ///
-/// Members serialize as structs with the fields `id`, `generation`, `addr` and `metadata`, and
-/// views as sequences of members.
+/// A member serializes as a struct with the fields `id`, `generation`, `addr` and `metadata`. A
+/// view serializes as a sequence of members.
 ///
 /// # Examples
 ///
@@ -115,8 +115,8 @@ pub enum LiveChange<'a> {
     },
     /// The member is missing from the newer view.
     ///
-    /// It may have died, left or started draining, or it may have restarted and its new metadata
-    /// hasn't arrived yet.
+    /// It may have died, left or started draining. A member that has restarted is also missing
+    /// until its new metadata arrives.
     Removed(&'a LiveMember),
     /// The member restarted or changed address, starting a new
     /// [generation](LiveMember::generation). Its metadata may also have changed.

@@ -1,8 +1,8 @@
 //! Tracks whether this node can reach a majority of the voters.
 //!
 //! The voters are a fixed list of member ids. Dead voters stay on the list, since a cluster that
-//! shrank it automatically could split into two majorities. Each probe pings all voters at the same
-//! time:
+//! shrank the list automatically could split into two majorities. Each probe pings all voters at
+//! the same time:
 //!
 //! ```text
 //! this node                               each voter
@@ -154,8 +154,8 @@ struct Voter {
     acked: Option<Timestamp>,
     /// Whether the voter has acked over UDP since the last probe.
     has_acked_ping: bool,
-    /// Set if we've been refused at the voter's address since it was last live. The address may now
-    /// belong to another cluster, so we leave it to partition healing.
+    /// Set if the node at the voter's address has refused us since the voter was last live. The
+    /// address may now belong to another cluster, so we leave redialing it to partition healing.
     is_refusing: bool,
 }
 
@@ -255,8 +255,8 @@ impl QuorumTracker {
             return;
         };
         voter.acked = voter.acked.max(Some(sent_at));
-        // The ack times are sorted newest first, so the median is the latest one a majority has
-        // reached.
+        // The ack times are sorted newest first. The median is the latest time for which a majority
+        // has acked that probe or a later one.
         self.quorum_at = self.ack_times().get(self.voters.len() / 2).copied();
     }
 
@@ -339,7 +339,7 @@ impl QuorumTracker {
     /// Clears a member's mismatch, for example once its process has exited.
     pub(in crate::membership) fn forget(&mut self, member: &MemberId) {
         let Self {
-            // Voters are configured, so they outlive their membership.
+            // The voter list comes from the configuration, and a forgotten member stays on it.
             voters: _,
             next_at: _,
             probes: _,
@@ -567,7 +567,8 @@ mod tests {
     #[test]
     fn quorum_counts_each_voter_id_once() {
         let ids = ids(6);
-        // A voter, and how many milliseconds before the real probe its ack claims to be for.
+        // A voter and an offset in milliseconds. The voter's ack claims to answer a probe sent that
+        // long before the real probe.
         type Ack = (usize, u64);
         let rows: [(&[Ack], usize); 6] = [
             (&[], 1),

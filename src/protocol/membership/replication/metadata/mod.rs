@@ -10,10 +10,10 @@
 //! | `content` | a single version of a member's metadata, and computing deltas |
 //! | `fetches` | tracking outdated metadata and choosing which peer to ask for it |
 //!
-//! Since any member can serve the content, it is only trusted if it matches the commitment in its
-//! owner's record, which is signed if TLS is enabled. Each delta carries that record, which lets a
-//! peer reply with the newest version it has. Every reply therefore makes progress, however quickly
-//! the owner is changing its metadata.
+//! Since any member can serve the content, a node only trusts content that matches the commitment
+//! in the owner's record. With TLS, that record is signed. Each delta carries that record, which
+//! lets a peer reply with the newest version it has. Every reply therefore makes progress, however
+//! quickly the owner is changing its metadata.
 //!
 //! Content is only sent over authenticated connections. The application keeps seeing the old
 //! content until the new version arrives, unless the old content is from a previous generation.
@@ -103,8 +103,8 @@ impl MetadataStore {
         }
     }
 
-    /// Returns any member's metadata, including our own, or `None` if it has none or it hasn't
-    /// arrived yet.
+    /// Returns any member's metadata, including our own. Returns `None` if the member has no
+    /// metadata or its metadata hasn't arrived yet.
     pub(in crate::membership) fn get(&self, id: &MemberId) -> Option<&MemberMetadata> {
         if *id == self.own_id {
             return Some(&self.local).filter(|local| local.version > 0);
@@ -171,8 +171,8 @@ impl MetadataStore {
         if !self.has_unpublished() || context.now < self.publish_at {
             return;
         }
-        // Each new record has a higher incarnation and so acts as a refutation. A node that can
-        // send but not receive would otherwise stay alive for as long as its metadata kept
+        // Each new record has a higher incarnation and so acts as a refutation. Without this check,
+        // a node that can send but not receive would stay alive for as long as its metadata kept
         // changing.
         if local.is_running() && context.swim.is_deaf(context.now) {
             self.publish_at = context.now + context.options.params.gossip_interval;
@@ -360,8 +360,8 @@ impl MetadataStore {
         self.fetches.handle_miss(context, table, request, cause);
     }
 
-    /// Applies a delta and returns its owner and the resulting content, provided it is newer than
-    /// our replica and matches the owner's signed commitment.
+    /// Applies a delta and returns its owner and the resulting content. The content must be newer
+    /// than our replica and must match the owner's signed commitment.
     fn verify(
         &mut self,
         context: &MembershipContext<'_>,
@@ -432,8 +432,8 @@ impl MetadataStore {
     }
 }
 
-/// Returns the keys to report as changed. After a restart that's all of them, since the application
-/// couldn't read any in the meantime.
+/// Returns the keys to report as changed. After a restart, every key counts as changed, since the
+/// application couldn't read the member's metadata in the meantime.
 fn changed_keys(previous: Option<&MetadataReplica>, entries: &Metadata) -> Vec<String> {
     let before = previous.map(|it| &*it.content.metadata.entries);
     match before {

@@ -77,7 +77,7 @@ impl BoundaryValues {
         self.pick(&edges(limits))
     }
 
-    /// Returns a number close to `current`, or to a boundary of an integer type or encoding.
+    /// Returns a number close to either `current` or a boundary of an integer type or encoding.
     pub(super) fn number(&mut self, current: u64) -> u64 {
         let limits = [250, u32::MAX.into(), Generation::MAX.get(), 1 << 63, 0];
         let limit = self.pick(&limits);
