@@ -25,7 +25,7 @@ impl fmt::Display for DeliveryStatus {
 
 /// Error returned when sending a request or message, or opening a stream, fails.
 ///
-/// Use [`MessageError::delivery`] to find out whether a handler may have received it.
+/// Use [`MessageError::delivery`] to find out whether the attempt may have reached a handler.
 #[derive(Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum MessageError {
@@ -74,8 +74,8 @@ pub enum MessageError {
     /// There is no live member with this id.
     #[error("no live member has this id; wait for it with `Node::wait_until`")]
     NotAMember,
-    /// The member refused the message, or too many messages are already queued for it on this node
-    /// ([`RefusalCode::Busy`]).
+    /// The member refused the message. Also returned, with [`RefusalCode::Busy`], if this node
+    /// already has too many messages queued for the member.
     #[error("refused: {code}: {}", refusal_text(*code))]
     #[non_exhaustive]
     Refused {

@@ -67,8 +67,8 @@ fn concurrent_callers_share_one_pooled_connection() {
     assert_eq!((pool.waiter_count(), pool.next_timeout()), (0, None));
 }
 
-/// Each row pairs a dial failure with the error seen by a caller that has a minute to spare, or
-/// `None` if the dial is retried.
+/// Each row pairs a dial failure with the error that the caller sees, or with `None` if the dial is
+/// retried. The caller's deadline is a minute away.
 #[test]
 fn only_transient_dial_failures_are_retried() {
     let unreachable = |code| MessageError::Unreachable { code };

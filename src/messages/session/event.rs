@@ -14,8 +14,8 @@ macro_rules! ids {
             impl $name {
                 /// Returns the numeric id.
                 ///
-                /// This matches the id on the wire, except for outbound calls that were overtaken
-                /// by later ones.
+                /// This matches the id on the wire, unless it belongs to an outbound call that a
+                /// later call overtook in the queue.
                 #[must_use]
                 pub const fn number(self) -> u64 {
                     self.0

@@ -77,8 +77,8 @@ impl GracefulShutdown {
         out.push_frame(0, &SessionFrame::Shutdown);
     }
 
-    /// Call this once all local work is done. Returns `true` if the connection can close, or
-    /// otherwise sends `GoAway` and waits for the peer's.
+    /// Call this once all local work is done. Returns `true` if the connection can close.
+    /// Otherwise, sends `GoAway` and waits for the peer to do the same.
     pub(crate) fn poll_close(&mut self, out: &mut SendBuffer) -> bool {
         let can_close = self.is_go_away_received;
         if !can_close && !self.is_go_away_sent {

@@ -1,8 +1,9 @@
 //! Shares the peer's credit fairly between subjects.
 //!
 //! Calls normally start in FIFO order, but a subject with stuck handlers must not starve the
-//! others. A subject can therefore start a call only while it has fewer calls in flight than there
-//! are free slots, and its pending requests may take up at most half of the window.
+//! others. Two limits prevent this. A subject can start a call only while it has fewer calls in
+//! flight than there are free slots. In addition, one subject's pending requests may take up at
+//! most half of the window.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -6,8 +6,8 @@ use std::collections::VecDeque;
 
 use bytes::{Bytes, BytesMut};
 
-/// Chunks smaller than this are copied. Larger ones are kept as slices that pin their entire read
-/// buffer, so this threshold bounds the overhead per buffered byte.
+/// Chunks smaller than this are copied. Larger chunks are kept as slices, and a slice keeps its
+/// entire read buffer alive. This threshold limits how much memory is wasted per buffered byte.
 pub(crate) const COPIED_LEN_MAX: usize = 48 * 1024;
 
 /// The size at which a coalesced chunk is closed and a new one started.
