@@ -338,8 +338,8 @@ pub enum StopReason {
         /// How many members acknowledged the leave.
         acknowledged: usize,
     },
-    /// The node can't be a member, because the cluster refused it, it doesn't trust the cluster, or
-    /// a newer generation with the same member id is running.
+    /// The node can't be a member. Either the cluster refused this node, this node doesn't trust
+    /// the cluster, or a newer generation with the same member id is running.
     #[non_exhaustive]
     Refused {
         /// The reason for the refusal.
@@ -415,8 +415,8 @@ pub enum ReloadError {
     Load(#[from] CertLoadError),
     /// The new files or identity rules would leave the node trusting no other member.
     ///
-    /// They are probably wrong, or the other nodes haven't received their new files yet. To apply
-    /// them anyway, restart the node.
+    /// This probably means that the files or rules are wrong, or that the other nodes haven't
+    /// received their new files yet. To apply the change anyway, restart the node.
     #[error(
         "reload rejected because this node would no longer trust any of the {members} members. \
          Until all nodes have the new files, keep the old peerIdentity (peer_identity in Rust) \

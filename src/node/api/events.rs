@@ -103,8 +103,8 @@ impl EventStream {
         poll_fn(|context| Pin::new(&mut *self).poll_next(context)).await
     }
 
-    /// Returns how many events the node had published as of the last event or
-    /// [`StreamItem::Snapshot`] yielded.
+    /// Returns the stream's position, as a count of the events that the node has published. The
+    /// count is as of the most recently yielded event or [`StreamItem::Snapshot`].
     #[doc(hidden)]
     #[must_use]
     pub fn position(&self) -> u64 {

@@ -1,5 +1,5 @@
-//! Access to the live view, which lists the members available for work, and draining, which takes
-//! this node out of it.
+//! The live view, which lists the members available for work. Draining removes this node from that
+//! view.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -38,8 +38,9 @@ impl Node {
     /// stopped, the view is empty.
     ///
     /// By the time you receive an event, the view already reflects it. However, a member that has
-    /// metadata only appears at its first `MetadataChanged`, which comes after `MemberJoined`. To
-    /// track the view, use [`Node::watch`] and [`LiveView::changes_since`] rather than events.
+    /// metadata doesn't enter the view at `MemberJoined`, but at the first `MetadataChanged` event
+    /// that follows. To track the view, use [`Node::watch`] and [`LiveView::changes_since`] rather
+    /// than events.
     ///
     /// # Examples
     ///
@@ -126,8 +127,9 @@ impl Node {
     /// by restarting.
     ///
     /// A draining node still sends and handles messages. Requests that are already under way may
-    /// have been routed using an older view, so forward requests for a key to its new owner.
-    /// `live().owner` returns that owner, since this node is no longer in the view.
+    /// have been routed using an older view. If you receive a request for a key, forward it to the
+    /// key's new owner. `live().owner` returns that owner, since this node is no longer in the
+    /// view.
     ///
     /// Members that die or leave in the meantime are ignored, and those that don't confirm within
     /// `timeout` are listed in [`DrainResult::unconfirmed`]. Call this method again to keep waiting

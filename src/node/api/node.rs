@@ -25,8 +25,8 @@ use phalanx_protocol::membership::{MemberMetadata, Membership};
 use phalanx_time::Timestamp;
 use phalanx_trust::TlsConfig;
 
-/// How long to wait before retrying a reload that would distrust every member, since their new
-/// certificates may still be propagating.
+/// How long to wait before retrying a reload that would leave no other member trusted. The members'
+/// new certificates may still be propagating.
 const NO_OVERLAP_RETRY_DELAY: Duration = Duration::from_secs(1);
 const NO_OVERLAP_RETRIES: u32 = 3;
 
@@ -109,9 +109,9 @@ impl Node {
     /// other than itself.
     ///
     /// **Success doesn't prove that a cluster was found.** The node also becomes ready if none of
-    /// its contact points responds, because the first node of a cluster must be able to start and
-    /// can't tell that situation from a wrong address. It then logs why each address failed and
-    /// keeps retrying. If your application must not run alone, set
+    /// its contact points responds. The first node of a cluster must be able to start, and a node
+    /// can't tell whether it is first or has the wrong addresses. In this case, the node logs why
+    /// each address failed and keeps retrying. If your application must not run alone, set
     /// [`NodeConfig::ready_members`](crate::NodeConfig::ready_members).
     ///
     /// If any known members are available for work, at least one of them is in [`Node::live`] when
@@ -152,9 +152,9 @@ impl Node {
 
     /// Returns whether the node is currently ready.
     ///
-    /// See [`Node::joined`] for how a node becomes ready. It stops being ready while its
-    /// certificate is expired, while the machine no longer has the advertised address, or while it
-    /// is alone and refused by every contact point that responds.
+    /// See [`Node::joined`] for how a node becomes ready. A node stops being ready while its
+    /// certificate is expired or the machine lacks the advertised address. The same applies while
+    /// the node is alone and every contact point that responds refuses it.
     #[must_use]
     pub fn is_ready(&self) -> bool {
         let is_member = self.shared.core().joining().is_ready();
@@ -260,8 +260,9 @@ impl Node {
     /// yet.
     ///
     /// The value is updated whenever this node probes the member, and a node probes one member per
-    /// probe interval. With UDP disabled, it is only available while a message connection to the
-    /// member is in use. It is a single sample, so smooth it before comparing members.
+    /// probe interval. With UDP disabled, the value is only available while a message connection to
+    /// the member is in use. Each value is a single sample, so smooth the values before comparing
+    /// members.
     ///
     /// # Examples
     ///
@@ -531,8 +532,8 @@ impl Node {
     ///
     /// The node trusts the new certificates immediately and keeps trusting the old ones for an
     /// overlap period. It starts presenting its own new certificate as soon as the other members
-    /// would accept it. This method returns once the members have checked that certificate for the
-    /// first time.
+    /// would accept that certificate. This method returns once the members have checked the new
+    /// certificate for the first time.
     ///
     /// # Errors
     ///
@@ -622,7 +623,8 @@ impl Node {
     /// A leave always goes through the same steps:
     ///
     /// 1. The node withdraws from every live view, as with [`Node::drain`]. It keeps accepting work
-    ///    until all responsive members have confirmed this, for at most half of `timeout`.
+    ///    until all responsive members have confirmed the withdrawal. This step takes at most half
+    ///    of `timeout`.
     /// 2. It refuses new work and waits for its handlers and its own requests and broadcasts to
     ///    finish. As long as a handler is running, your application can still send messages, open
     ///    streams and update metadata. After that, these calls fail with
@@ -631,13 +633,14 @@ impl Node {
     /// 3. If its metadata changed in the last five seconds, it waits for all live members to
     ///    receive the latest version.
     /// 4. It waits for its streams to close and its replies to be delivered.
-    /// 5. It announces its departure. This takes one round trip or, if too few members acknowledge
-    ///    it, five probe timeouts (half a second by default).
+    /// 5. It announces its departure. This normally takes one round trip. If too few members
+    ///    acknowledge the announcement, it takes five probe timeouts (half a second by default).
     ///
     /// `timeout` covers the first four steps together. An unresponsive member only holds up steps 2
-    /// to 4 if messages, streams or recent metadata changes are pending for it, or if it was sent a
-    /// reply in the last second, and then only until it is declared dead. An idle node therefore
-    /// leaves within about two seconds, whether or not every member responds.
+    /// to 4 if this node sent it a reply in the last second, or if messages, streams or recent
+    /// metadata changes are pending for it. Even then, the wait ends once the member is declared
+    /// dead. An idle node therefore leaves within about two seconds, whether or not every member
+    /// responds.
     ///
     /// Returns [`StopReason::Left`] on success. If the timeout cuts work short, the node logs a
     /// warning and returns [`StopReason::LeaveTimedOut`]. If the node was already stopping for
@@ -668,7 +671,8 @@ impl Node {
 
     /// Stops the node without telling the other members, as if it had crashed.
     ///
-    /// They will declare it dead, so this is only meant for tests and emergencies.
+    /// The other members will declare the node dead, so this is only meant for tests and
+    /// emergencies.
     pub async fn abort(&self) -> StopReason {
         let _ = self.commands.send(DriverCommand::Abort).await;
         self.stopped().await

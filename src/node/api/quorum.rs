@@ -17,9 +17,9 @@ impl Node {
     /// result is accurate even immediately after the process has been paused.
     ///
     /// Voters are configured with [`NodeBuilder::voters`](crate::NodeBuilder::voters), and without
-    /// them the status is always [`QuorumStatus::Unknown`]. A node that isn't a voter only starts
-    /// polling the voters when first asked, so its first result is [`QuorumStatus::Unknown`] too. A
-    /// stopped node reports [`QuorumStatus::Minority`].
+    /// them the status is always [`QuorumStatus::Unknown`]. A node that isn't a voter doesn't poll
+    /// the voters until you first ask for its quorum status, so its first result is
+    /// [`QuorumStatus::Unknown`] too. A stopped node reports [`QuorumStatus::Minority`].
     ///
     /// # Examples
     ///

@@ -6,9 +6,9 @@
 //!
 //! The reloader polls the files' contents instead of watching their paths. Orchestrators mount
 //! secrets as symlinks through a directory that is swapped as a whole, which a file watcher would
-//! miss. Since files may also be replaced one at a time, a change is only applied once they have
-//! been stable for a moment and the key, certificate and trusted certificates are consistent. Until
-//! then, the node keeps its current certificates and goes on polling.
+//! miss. Files may also be replaced one at a time. A change is therefore only applied once the
+//! files have been stable for a moment, and only if the key, certificate and trusted certificates
+//! are consistent. Until then, the node keeps its current certificates and goes on polling.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -31,11 +31,11 @@ use phalanx_trust::{CertLoadError, TlsConfig, TlsContext, TlsWarning};
 /// How long the files must stay unchanged before they are loaded.
 pub(crate) const DEBOUNCE_DELAY: Duration = Duration::from_secs(1);
 pub(crate) const REQUESTS_MAX: usize = 8;
-/// The minimum delay between reviews of the previous anchors, per member, since a review verifies
-/// every member.
+/// The minimum delay between reviews of the previous anchors is this value times the number of
+/// members, since a review verifies every member.
 ///
-/// Deriving the delay from a review's measured duration would let a single stall keep an old CA
-/// trusted for a hundred times as long.
+/// The delay isn't derived from how long a review took. If it were, a single stall could keep an
+/// old CA trusted for a hundred times the length of the stall.
 const REVIEW_DELAY_PER_MEMBER: Duration = Duration::from_millis(10);
 
 /// How often to repeat the warning about members that still depend on previous anchors.
@@ -241,8 +241,8 @@ impl CertReloader {
 
 /// Loads the certificate files, tolerating an expired certificate if the node already uses it.
 ///
-/// Certificates that were issued together also expire together, and a node that remains a member
-/// despite its expired certificate must still be able to revoke other certificates.
+/// Certificates that were issued together also expire together. A node can remain a member after
+/// its certificate has expired, and must then still be able to revoke other certificates.
 fn load_files(
     options: &TlsConfig,
     current: &TlsContext,
@@ -281,8 +281,8 @@ fn anchor_counts(tls: &TlsContext) -> (usize, usize) {
     (tls.anchor_count(), tls.previous_anchors().count())
 }
 
-/// Returns whether some other member already has the new files. If so, it accepts our new
-/// certificate and is about to present a new one itself.
+/// Returns whether some other member already has the new files. If so, that member accepts our new
+/// certificate and is about to present its own new certificate.
 fn has_peer_with_same_files(shared: &NodeState, files: &TlsContext) -> bool {
     let core = shared.core();
     let waiting = core.certificates().pending();

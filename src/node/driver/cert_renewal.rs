@@ -1,8 +1,8 @@
 //! Switches a running node over to a new certificate.
 //!
 //! After [`CertReloader`](crate::driver::cert_reload::CertReloader) has loaded the certificate, the
-//! state machine works out when the other members would accept it. The driver starts presenting it
-//! in TLS handshakes as soon as the node's signed identity refers to it.
+//! state machine works out when the other members would accept it. The driver starts presenting the
+//! certificate in TLS handshakes as soon as the node's signed identity refers to it.
 
 use std::time::Duration;
 

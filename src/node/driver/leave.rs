@@ -15,9 +15,9 @@
 //! announcement because nobody fetches metadata from a departed member. The driver owns the
 //! deadline, and skips straight to the announcement when it expires.
 //!
-//! A silent member may only be paused, so steps 3 and 4 wait for it if it could still be missing
-//! something recent. Older metadata and replies are assumed to have arrived, which lets an idle
-//! node leave promptly.
+//! A silent member may only be paused, so steps 3 and 4 wait for the member if it could still be
+//! missing recent metadata or replies. Older metadata and replies are assumed to have arrived,
+//! which lets an idle node leave promptly.
 
 use std::pin::pin;
 use std::sync::Arc;

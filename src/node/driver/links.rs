@@ -31,7 +31,7 @@ pub(super) struct PendingDial {
 pub(super) struct OpenLink {
     pub(super) handle: LinkHandle,
     peer: SocketAddr,
-    /// For an accepted connection, the handshake permit it holds until the peer authenticates.
+    /// The handshake permit that an accepted connection holds until the peer authenticates.
     permit: Option<Arc<HandshakePermit>>,
     /// The QUIC connection, if this link is a QUIC stream.
     pub(super) quic: Option<quic::QuicConnection>,

@@ -89,9 +89,9 @@ pub(crate) async fn check_port(
 
 /// Probes a port by connecting to it.
 ///
-/// The kernel closes a killed process's sockets one at a time, so the listener may still accept a
-/// connection after an earlier one was closed. If the new connection is then closed within `wait`,
-/// the port is probed a second time.
+/// The kernel closes a killed process's sockets one at a time, so its listener may still accept a
+/// new connection after an existing connection has closed. If the new connection is then closed
+/// within `wait`, the port is probed a second time.
 async fn port_state(addr: SocketAddr, wait: Duration, config: &DialConfig) -> PortState {
     for _ in 0..2 {
         let connect = config.runtime.connect(addr, config.source);

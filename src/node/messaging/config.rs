@@ -59,8 +59,8 @@ pub struct MessagingConfig {
     pub heartbeat_interval: Duration,
     /// How long a connection can be silent before it is considered lost.
     ///
-    /// Must be longer than `heartbeat_interval`. Halfway between the two, new requests and streams
-    /// move to another connection.
+    /// Must be longer than `heartbeat_interval`. Once the silence reaches the midpoint between the
+    /// interval and this timeout, new requests and streams move to another connection.
     pub heartbeat_timeout: Duration,
     /// The default timeout for requests, one-way messages and opening streams. Must not be zero.
     pub request_timeout: Duration,

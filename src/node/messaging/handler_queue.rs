@@ -3,7 +3,8 @@
 //! * Queued messages count against their senders' credit, so a slow handler applies backpressure,
 //!   and a message is never dropped while its caller is still waiting.
 //! * A one-way message is accepted as soon as it starts running or fits within the queue's limits.
-//!   Its sender then gets an acknowledgement, and gets the credit back for use by other subjects.
+//!   The sender then receives an acknowledgement, and the message's credit is returned for other
+//!   subjects to use.
 //! * A handler is first polled on the task that received the message, and only gets a task of its
 //!   own if it doesn't finish immediately.
 //! * A panicking handler counts as a failure, and a handler whose caller has given up is cancelled.

@@ -142,9 +142,9 @@ impl Messenger {
     /// This replaces any existing stream handler for the subject, and lasts until the returned
     /// guard is dropped. Each stream is handled in its own task.
     ///
-    /// The handler can return `()` or a `Result`, whose success value is ignored. If it fails
-    /// before accepting the stream, the error is sent to the member that opened it. Later errors
-    /// are logged at `debug` level.
+    /// The handler can return `()` or a `Result`, whose success value is ignored. If the handler
+    /// fails before accepting the stream, the error is sent to the member that opened the stream.
+    /// Later errors are logged at `debug` level.
     ///
     /// # Panics
     ///
@@ -346,12 +346,13 @@ impl Messenger {
     ///
     /// Broadcasts are not atomic, ordered or retried. A message may reach some members but not
     /// others, two broadcasts may arrive in either order, and members that join later won't receive
-    /// it.
+    /// earlier broadcasts.
     ///
-    /// For each member and subject, up to 1,024 broadcasts totalling 16 MiB can be pending, each
-    /// for at most [`MessagingConfig::request_timeout`]. Beyond that, the member is skipped and its
-    /// outcome is [`MessageError::Refused`] with the code `Busy`. When sending large bursts, pause
-    /// from time to time to await the outcomes.
+    /// For each member and subject, up to 1,024 broadcasts totalling 16 MiB can be pending at once.
+    /// Each stays pending for at most [`MessagingConfig::request_timeout`]. If a broadcast would
+    /// exceed the count or size limit, the member is skipped and its outcome is
+    /// [`MessageError::Refused`] with the code `Busy`. When sending large bursts, pause from time
+    /// to time to await the outcomes.
     ///
     /// Every failed message is counted in [`Messenger::stats`]. The node also logs a warning, at
     /// most once a minute for each kind of error.

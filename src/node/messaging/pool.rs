@@ -240,8 +240,9 @@ impl ChannelPool {
         self.channel_opened.notify_waiters();
     }
 
-    /// Waits for the calls that a member has already started. If there is no connection yet, the
-    /// member is assumed to be dialing, so the caller must set a timeout.
+    /// Waits for the calls that a member has already started. If there is no connection yet, this
+    /// assumes that the member is dialing and waits for a connection. The caller must set a
+    /// timeout.
     pub(super) async fn flush(&self, member: &MemberId) {
         let channels = loop {
             let opened = self.channel_opened.notified();
@@ -282,8 +283,9 @@ impl ChannelPool {
 
     /// Refuses new calls and waits for all calls and streams to finish.
     ///
-    /// A `silent` member will never confirm the shutdown, so its connections are only waited for if
-    /// they carried a reply or stream around `since` or later.
+    /// A `silent` member will never confirm the shutdown. This only waits for such a member's
+    /// connection if it carried a reply or stream after `since`, or less than [`DELIVERY_TIME`]
+    /// before.
     pub(super) async fn shutdown(&self, silent: &[MemberId], since: Instant) {
         self.feed(|pool, _| pool.shutdown());
         let is_recent = |at| since.saturating_duration_since(at) < DELIVERY_TIME;

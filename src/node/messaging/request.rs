@@ -199,8 +199,8 @@ reply!(
 
 /// A stream opened by another member, waiting to be accepted or refused.
 ///
-/// If the handler drops it without doing either, the stream is refused when the handler returns,
-/// and the opener receives the handler's error.
+/// If the handler drops the stream without answering, the stream is refused once the handler
+/// returns. The opener then receives the handler's error.
 pub struct IncomingStream {
     pub(super) sender: Arc<VerifiedSender>,
     subject: String,

@@ -30,7 +30,8 @@ pub trait NodeRuntime: fmt::Debug + Send + Sync {
 
     /// Returns fresh random bytes.
     ///
-    /// These seed all of a node's randomness, apart from TLS's and some of quinn's.
+    /// These bytes seed all of a node's randomness, except for the randomness used by TLS and some
+    /// of that used by quinn.
     ///
     /// # Errors
     ///
@@ -109,8 +110,8 @@ pub trait NodeRuntime: fmt::Debug + Send + Sync {
     /// Returns an error if binding fails, usually because the port is in use.
     fn bind(&self, addr: SocketAddr) -> io::Result<Box<dyn AsyncUdpSocket>>;
 
-    /// Returns the socket options if this runtime uses real sockets, in which case QUIC uses
-    /// quinn's faster socket instead of calling [`NodeRuntime::bind`].
+    /// Returns the socket options if this runtime uses real sockets. QUIC then uses quinn's faster
+    /// socket instead of calling [`NodeRuntime::bind`].
     fn system_sockets(&self) -> Option<&SocketOptions> {
         None
     }
@@ -134,7 +135,7 @@ pub enum NodeChange<'a> {
     Stopped,
 }
 
-/// Lets a simulation shut a node down without keeping it alive.
+/// Lets a simulation shut a node down. Holding this handle doesn't keep the node alive.
 pub trait NodeControl: fmt::Debug + Send + Sync {
     /// Leaves the cluster gracefully, unless the application has already dropped the node.
     fn leave(&self, timeout: Duration) -> BoxFuture<'static, ()>;

@@ -19,10 +19,10 @@ pub struct CertificateStatus {
     pub not_after: Timestamp,
     /// The time left until `not_after`, or zero if it has passed.
     pub remaining: Duration,
-    /// When the certificate or one of its CAs should be renewed. This is a quarter of its lifetime
-    /// before it expires, or 30 days if that is shorter.
+    /// When the certificate or one of its CAs should be renewed. A certificate is due 30 days
+    /// before it expires or when a quarter of its lifetime remains, whichever is later.
     pub renew_by: Timestamp,
-    /// Of the other live members, the one whose certificate expires first.
+    /// The live member whose certificate expires first, not counting this node.
     pub soonest: Option<EarliestCertExpiry>,
     /// A new certificate that has been loaded but isn't being presented yet.
     pub next: Option<NextCertificate>,
@@ -30,7 +30,8 @@ pub struct CertificateStatus {
     pub previous_anchors: Vec<PreviousAnchor>,
     /// The members known to depend on `previous_anchors`.
     pub previous_needed_by: Vec<MemberId>,
-    /// When the overlap expires. It is extended if at least half of the nodes still depend on it.
+    /// When the overlap expires. The overlap is extended if at least half of the nodes still depend
+    /// on `previous_anchors`.
     pub overlap_deadline: Option<Timestamp>,
 }
 
@@ -44,7 +45,7 @@ pub struct NextCertificate {
     pub fingerprint: Fingerprint,
     /// The end of the validity period, inclusive.
     pub not_after: Timestamp,
-    /// When the node will start presenting it at the latest.
+    /// The latest time at which the node will start presenting this certificate.
     pub deadline: Timestamp,
     /// The members that rejected it in the latest round of verification, and why.
     pub distrusted_by: BTreeMap<MemberId, PeerCheckFailure>,
@@ -88,8 +89,8 @@ impl ExpiryWarnings {
 
     /// Returns whether a threshold has been crossed since the last call.
     ///
-    /// The first threshold is `renew_by` and the last is the expiry. In between are the points
-    /// where 1/2, 1/4 and 1/16 of that span remains.
+    /// The first threshold is `renew_by` and the last is the expiry. Three more are crossed when
+    /// 1/2, 1/4 and 1/16 of the time between those two remains.
     fn has_crossed_threshold(
         &mut self,
         now: Timestamp,

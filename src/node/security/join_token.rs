@@ -44,8 +44,8 @@ const WEAK_WORDS: [&str; 12] = [
 pub enum JoinTokenSource {
     /// A file containing the token. Blank lines and lines starting with `#` are ignored.
     ///
-    /// While rotating the token, you can put another one on the second line, which is accepted as
-    /// well.
+    /// While rotating the token, you can put a second token on the next line. Both tokens are then
+    /// accepted.
     File(PathBuf),
     /// The token itself.
     Inline(Secret),

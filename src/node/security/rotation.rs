@@ -33,7 +33,7 @@ use phalanx_trust::{PeerRole, TlsContext};
 /// little time is left.
 const MARGIN_MAX: Duration = Duration::from_secs(5 * 60);
 /// How long a minority of members can hold up a renewed certificate. Since the CA hasn't changed,
-/// the worst they can have is a wrong clock or identity rule.
+/// those members can only be rejecting it because of a wrong clock or identity rule.
 const MINORITY_DELAY_MAX: Duration = Duration::from_secs(10 * 60);
 /// How many consecutive reviews must find the previous anchors unused before they are dropped.
 const IDLE_REVIEWS: u32 = 2;
@@ -58,8 +58,8 @@ pub struct CertRotation {
     overlap: Duration,
 }
 
-/// The members that were known when the files changed, which are the only ones allowed to keep
-/// previous anchors alive.
+/// The members that were known when the files changed. Only these members can keep the previous
+/// anchors trusted.
 ///
 /// This stops an attacker who joins later with a leaked CA key from prolonging trust in that CA.
 #[derive(Clone, Debug, Default)]
@@ -70,7 +70,7 @@ struct AnchorDependents {
 
 impl AnchorDependents {
     /// Returns whether a member is a dependent, matching on either certificate or generation. A
-    /// restarted member keeps its certificate, while one that renews its certificate keeps its
+    /// restarted member keeps its certificate, while a member that renews its certificate keeps its
     /// generation.
     fn contains(&self, claims: &IdentityClaims) -> bool {
         let generation = (claims.id.clone(), claims.generation);
@@ -89,8 +89,8 @@ impl AnchorDependents {
 pub struct TrustAnchorReview {
     dependents: AnchorDependents,
     needed_by: Vec<MemberId>,
-    /// How many nodes, counting this one, need the previous anchors (`needing`) or are fine with
-    /// the newest files alone (`covered`).
+    /// `needing` counts the nodes that need the previous anchors, and `covered` counts those that
+    /// are trusted under the newest files alone. This node is included in the counts.
     needing: usize,
     covered: usize,
 }
@@ -297,13 +297,17 @@ impl CertRotation {
         }
     }
 
-    /// Returns two deadlines for switching to the new certificate: when to overrule a minority that
-    /// rejects it, and when to switch regardless.
+    /// Returns two deadlines for switching to the new certificate. After the first, the node
+    /// switches even if a minority rejects the certificate. After the second, it switches
+    /// regardless.
     ///
-    /// Both are immediate if there is no overlap, or if the current certificate has been revoked,
-    /// since nodes with the same revocation list will have stopped responding. If the same CA
-    /// issued both certificates, the first deadline comes soon. Otherwise it falls shortly before
-    /// the current certificate expires, or before nodes with the new files stop trusting its CA.
+    /// If the same CA issued the current and new certificates, the first deadline comes soon.
+    /// Otherwise, it falls shortly before the current certificate stops working, either by expiring
+    /// or because nodes with the new files stop trusting its CA.
+    ///
+    /// Both deadlines are immediate if there is no overlap. They are also immediate if the current
+    /// certificate has been revoked, since nodes with the same revocation list will have stopped
+    /// responding.
     fn switch_deadlines(&self, now: Timestamp) -> (Timestamp, Timestamp) {
         let Some(overlap) = self.previous.iter().map(|(_, ends)| *ends).min() else {
             return (now, now);

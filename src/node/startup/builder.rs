@@ -40,8 +40,8 @@ use phalanx_trust::{Secret, TlsConfig, TlsContext};
 pub struct NodeBuilder {
     config: NodeConfig,
     error: Option<StartError>,
-    /// Whether a missing id is an error. When starting from a [`NodeConfig`], it requests a random
-    /// id instead.
+    /// Whether a missing id is an error. If the builder started from a [`NodeConfig`], a missing id
+    /// means that a random one is generated.
     requires_member_id: bool,
 }
 
@@ -133,8 +133,8 @@ impl NodeBuilder {
         match host_and_port(&addr) {
             Some((host, port)) => {
                 let config = &mut self.config;
-                // Loaded settings advertise their bind host, so don't keep advertising the one
-                // being replaced.
+                // Loaded settings use their bind host as the advertised host. Stop advertising that
+                // host now that it is being replaced.
                 if config.advertised_port.is_none() {
                     config
                         .advertised_host

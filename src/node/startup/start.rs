@@ -62,9 +62,9 @@ impl Node {
 
     /// Starts a node from a complete configuration.
     ///
-    /// This returns once the sockets are bound, while the node joins through its contact points in
-    /// the background. Use [`Node::joined`] to wait for that. It must be called from a tokio
-    /// runtime with the time and I/O drivers enabled.
+    /// This returns once the sockets are bound. The node then joins through its contact points in
+    /// the background, and you can wait for the join with [`Node::joined`]. This function must be
+    /// called from a tokio runtime with the time and I/O drivers enabled.
     ///
     /// # Errors
     ///
@@ -340,7 +340,7 @@ pub(crate) fn assemble(config: &NodeConfig, resources: BoundSockets) -> (Node, D
 
 /// Binds the QUIC endpoint, if one is configured.
 ///
-/// The port defaults to the TCP port plus one, or to any free port if the TCP port is 0.
+/// The port defaults to the TCP port plus one. If the TCP port is 0, the default is any free port.
 fn bind_quic(
     config: &NodeConfig,
     bound: SocketAddr,

@@ -16,8 +16,8 @@ use phalanx_gossip::member::MemberId;
 use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_protocol::membership::{BarrierOutcome, PropagationBarrier};
 
-/// How long to wait for a single reply, or for a member's last calls to arrive after it has
-/// confirmed.
+/// How long to wait for a single reply. Also limits the wait for a member's last calls once the
+/// member has confirmed.
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long a nearby member can take to reply before it is considered silent.
 const SILENCE_TIMEOUT: Duration = Duration::from_millis(250);
@@ -64,8 +64,8 @@ pub(crate) async fn poll_members(
     let mut requested = BTreeSet::new();
     // Whether each finished request ended in a confirmation.
     let mut finished = BTreeMap::new();
-    // A joiner can only be missing the update if it received our view beforehand, so later joins
-    // don't matter.
+    // A joiner can only be missing the update if it received our view before the update was made.
+    // Joins that start later don't matter.
     let mut has_early_joiner = true;
     loop {
         has_early_joiner &= PropagationBarrier::has_pending_join(&shared.core());
@@ -123,8 +123,8 @@ async fn confirm(
     loop {
         match poll_member(shared, barrier, member, reply_timeout).await {
             BarrierOutcome::Confirmed { has_messages } => {
-                // Calls use a different connection, so the confirmation can overtake calls that the
-                // member started while this node was still in its view.
+                // The member may have started calls while this node was still in its view. Those
+                // calls use a different connection, so the confirmation can overtake them.
                 if has_messages && matches!(barrier, PropagationBarrier::Draining(_)) {
                     let flush = shared.messaging.flush(member);
                     let is_flushed = timeout(CONFIRM_TIMEOUT + distance, flush).await.is_ok();

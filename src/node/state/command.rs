@@ -18,8 +18,8 @@ pub(crate) enum DriverCommand {
     /// Run a command on the state machine, and notify the caller once all outputs have been
     /// handled.
     Run(MembershipCommand, oneshot::Sender<()>),
-    /// Ask all live members whether they can reach and trust each other or, if a chain is given,
-    /// whether they would accept it from this node.
+    /// Ask all live members whether they can reach and trust each other. If a chain is given, ask
+    /// instead whether they would accept that chain from this node.
     CheckConnectivity(Option<Vec<Vec<u8>>>, ConnectivityReplySender),
     /// Leave the cluster and stop, waiting at most this long for in-flight work.
     Leave(Duration),
@@ -68,9 +68,10 @@ pub struct ReloadOutcome {
     /// member depends on them or the overlap expires.
     pub previous_anchors: usize,
     /// The members that wouldn't accept the new certificate yet. The node keeps presenting its
-    /// previous one until they do.
+    /// previous certificate until they accept the new one.
     pub waiting_for: Vec<MemberId>,
-    /// If the node is waiting for members, when it will switch to the new certificate regardless.
+    /// When the node will switch to the new certificate even if members still reject it. Only set
+    /// while the node is waiting for members.
     pub deadline: Option<Timestamp>,
 }
 

@@ -42,8 +42,9 @@ pub(crate) trait MessageLayer: Any + fmt::Debug + Send + Sync {
     /// Waits for the calls that `member` has already sent. The caller must set a timeout.
     fn flush<'a>(&'a self, member: &'a MemberId) -> BoxFuture<'a, ()>;
 
-    /// Waits until streams have finished and replies have been delivered. `silent` members are only
-    /// waited for if they were served around `since` or later.
+    /// Waits until streams have finished and replies have been delivered. This only waits for a
+    /// `silent` member if a reply or stream went to that member shortly before `since`, or at any
+    /// later time.
     fn shutdown<'a>(&'a self, silent: &'a [MemberId], since: Instant) -> BoxFuture<'a, ()>;
 
     /// Returns what stopping the node now would interrupt.

@@ -181,7 +181,7 @@ impl NodeState {
     /// Wakes `Node::joined` once the state machine is ready.
     ///
     /// If other active members are known, this also waits for one of them to enter the live view,
-    /// which only happens once its metadata has arrived.
+    /// which only happens once that member's metadata has arrived.
     pub(crate) fn update_ready(&self, core: &Membership) {
         if self.status.borrow().is_ready || !core.joining().is_ready() {
             return;
@@ -316,8 +316,8 @@ fn local_version(core: &Membership) -> (MemberVersion, u64) {
     (core.local().version(), metadata.map_or(0, |it| it.version))
 }
 
-/// Returns whether an event can change the live members or their metadata. No event that an
-/// unauthenticated peer can trigger qualifies.
+/// Returns whether an event can change the live members or their metadata. This is `false` for
+/// every event that an unauthenticated peer can trigger.
 const fn affects_live_view(event: &Event) -> bool {
     matches!(
         event,

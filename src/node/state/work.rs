@@ -23,8 +23,9 @@ pub(crate) struct WorkGuard {
 impl WorkTracker {
     /// Admits an operation, such as a call or a metadata update, unless the node is closed.
     ///
-    /// A closed node still admits work while a handler is running, since the handler may need it to
-    /// finish. Admitting it at other times would let a busy application put off the leave forever.
+    /// A closed node still admits work while a handler is running, since the handler may need that
+    /// work in order to finish. Admitting work at other times would let a busy application put off
+    /// the leave forever.
     pub(crate) fn begin(&self) -> Option<WorkGuard> {
         let is_admitted = || !*self.is_closed.borrow() || self.running_handlers() > 0;
         let guard = is_admitted().then(|| WorkGuard {
@@ -41,7 +42,7 @@ impl WorkTracker {
 
     /// Waits until all handlers and admitted operations have finished.
     pub(crate) async fn finish(&self) {
-        // Loop, because handlers can start calls and calls to this node can start handlers.
+        // Loop, because a handler can start calls, and calls to this node can start handlers.
         while self.running_handlers() + self.operations() > 0 {
             self.handlers.closed().await;
             self.operations.closed().await;

@@ -120,7 +120,8 @@ impl IsolationWarning {
         uses_dns: bool,
     ) -> Option<&ContactFailures> {
         let joining = core.joining();
-        // Members that dialed in don't count as company while our own contact points may be wrong.
+        // While our own contact points may be wrong, the node counts as alone even if other members
+        // have dialed in.
         let is_alone = joining.awaits_contact() || core.swim().view().live_len() == 1;
         let failures = if is_alone {
             self.describe_failures(joining.contact_points(), joining.contact_failures())

@@ -135,8 +135,8 @@ impl ProxiedCluster {
 
     /// Waits for any probes that started while the last node was restarting to finish.
     ///
-    /// Their pings are lost, and an ack only arrives over TCP seconds later. The member is then
-    /// marked unreachable over UDP until it acks a later probe with a datagram.
+    /// The pings for those probes are lost, and an ack only arrives over TCP seconds later. The
+    /// member is then marked unreachable over UDP until it acks a later probe with a datagram.
     pub(super) async fn settle(&self) {
         let probes = |node| {
             AdminHandle::new(node)

@@ -1,8 +1,9 @@
 //! Attacks on real nodes over loopback sockets, by outsiders and by a Byzantine member.
 //!
-//! These tests can't use virtual time. The outsiders target real sockets and process memory, while
-//! the Byzantine member needs its node's private state, which rules out the simulator because it
-//! depends on this package. Tests that only need the public API belong in `tests/it/api`.
+//! These tests can't use virtual time. The outsiders target real sockets and process memory. The
+//! Byzantine member needs its node's private state, so its tests must live in this package. That
+//! rules out the simulator, which itself depends on this package. Tests that only need the public
+//! API belong in `tests/it/api`.
 
 mod byzantine;
 mod cluster;

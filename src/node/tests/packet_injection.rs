@@ -32,7 +32,8 @@ const BURST: u64 = 32;
 /// and the allocator have reached a steady state.
 const WARM_UP: u64 = 20_000;
 const TRIES: u64 = 100_000;
-/// How much memory use may grow. Leaking just 64 bytes per datagram would amount to six times this.
+/// How much memory use may grow. Leaking just 64 bytes per datagram would add up to six times this
+/// limit.
 const GROWTH_MAX_KIB: u64 = 1_024;
 
 /// Runs the test in its own process, so that other tests don't affect the memory measurement.
@@ -273,8 +274,8 @@ impl<'a> TrafficInjector<'a> {
     /// Asserts that every datagram was dropped and counted.
     ///
     /// The only exception is a replayed datagram that the recipient never accepted originally,
-    /// because it was lost or arrived before its sender was known. These carry no new updates, and
-    /// the replay window limits how many there can be per sender.
+    /// because it was lost or arrived before its sender was known. Such datagrams carry no new
+    /// updates, and the replay window limits how many there can be per sender.
     fn assert_dropped(&self) {
         let accepted_max = REPLAY_WINDOW_LEN * (SIZE as u64 - 1);
         for victim in 0..SIZE {

@@ -35,7 +35,7 @@ struct CapturedTraffic {
 impl CapturingProxy {
     /// Listens on 127.x.y.1 and forwards to a node on 127.x.y.2.
     ///
-    /// Nodes dial from their listen address, so if tests shared one, a dial could take the port
+    /// Nodes dial from their listen address. If tests shared an address, a dial could take the port
     /// that another test is about to bind. To avoid that, x is derived from the process id and y
     /// counts the proxies in this process. Odd values of x are left for attackers.
     pub(super) async fn open() -> Arc<Self> {

@@ -72,8 +72,8 @@ async fn pending_request_headers_keep_resident_memory_bounded() {
     .await;
 }
 
-/// Runs an attack, sending the frames that `frames_for` builds from the victim's announced limits
-/// on each connection.
+/// Runs an attack. On each connection, `frames_for` builds the frames to send from the limits that
+/// the victim announced.
 async fn run_attack(frames_for: fn(&SessionSettings) -> AttackFrames) {
     if let (Ok(chain), Ok(key)) = (env::var(CHAIN_VARIABLE), env::var(KEY_VARIABLE)) {
         return run_victim(tls_context(&chain, &key)).await;

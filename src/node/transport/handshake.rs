@@ -1,7 +1,7 @@
 //! Turns a new TCP connection into a [`SecuredStream`], or refuses it.
 //!
-//! When the handshake timeout expires, the connection is closed no matter what the peer does, so a
-//! peer can't hold on to its handshake permit any longer than that.
+//! When the handshake timeout expires, the connection is closed no matter what the peer does. A
+//! peer therefore can't hold on to its handshake permit past the timeout.
 
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -50,8 +50,8 @@ pub type BoxedStream = Box<dyn AsyncStream>;
 /// # Errors
 ///
 /// Returns a [`LinkError`] if the connection is refused or fails. The error is `None` if the client
-/// was only checking the port, meaning that it disconnected without sending anything, spoke another
-/// protocol such as HTTP, or is a TLS client other than a node.
+/// was only checking the port. This covers any client that disconnected without sending anything,
+/// spoke another protocol such as HTTP, or is a TLS client other than a node.
 pub async fn accept(
     stream: BoxedTcpStream,
     security: &TransportSecurity,

@@ -14,8 +14,8 @@
 //!   bytes in an internal buffer, and only a flush guarantees that they are sent. Without it, one
 //!   link in tens of thousands would stall.
 //! * Reading pauses after `Ready`, the last handshake frame, until the driver decides what the
-//!   stream is for. It can either carry on with frames or be taken back, along with any bytes
-//!   already buffered, using [`LinkHandle::detach`].
+//!   stream is for. The driver can either carry on with frames or call [`LinkHandle::detach`] to
+//!   take back the stream, along with any bytes already buffered.
 //! * Dropping the handle closes the link gracefully, so that the peer can still read a refusal. The
 //!   task sends any queued frames, shuts down the write half and discards the peer's remaining
 //!   bytes, all within [`LINGER`].
@@ -91,7 +91,7 @@ pub struct DetachedStream {
 #[derive(Debug, Default)]
 struct LinkShared {
     /// Bytes in the queue and the current burst. A burst's full length is subtracted once it is
-    /// flushed, so anything appended to it must be counted here first.
+    /// flushed, so anything appended to the burst must be counted here first.
     queued: AtomicUsize,
     is_authenticated: AtomicBool,
     resume: Notify,

@@ -9,9 +9,9 @@
 //! 2. It hasn't sent anything yet.
 //! 3. It is the oldest.
 //!
-//! An evicted connection that never sent anything is left open for another second, unless such
-//! connections already outnumber the permits. Without this delay, a client with many connections
-//! could reopen them at full speed and starve everyone else.
+//! An evicted connection that never sent anything is left open for another second, unless there are
+//! already more of these lingering connections than there are permits. Without this delay, a client
+//! with many connections could reopen them at full speed and starve everyone else.
 //!
 //! OpenSSH's `MaxStartups` serves a similar purpose, but drops connections at random regardless of
 //! their source.

@@ -42,8 +42,8 @@ pub(crate) use self_dial::SelfDial;
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// How often to check once the address is verified.
 ///
-/// It takes two checks to notice that a port forward has gone. Including the self-dial and the
-/// contact point's test of the old address, moving to a new address takes at most 13 s.
+/// It takes two checks to notice that a port forward has gone. Moving to a new address takes at
+/// most 13 s, which includes the self-dial and the contact point's test of the old address.
 const CHECK_INTERVAL: Duration = Duration::from_secs(4);
 /// The maximum number of members to look up routes to in one check.
 const MEMBERS_MAX: usize = 8;
@@ -280,11 +280,11 @@ impl AddressWatcher {
         self.facts(&cluster())
     }
 
-    /// Resolves contact points until one of them settles the route, so that a slow lookup doesn't
-    /// delay startup.
+    /// Resolves the contact points, stopping at the first one that this host has a route to, so
+    /// that a slow lookup doesn't delay startup.
     ///
-    /// Later checks only stop early if the route confirms the current address, which keeps the
-    /// choice independent of the order in which answers arrive.
+    /// After startup, this only stops early if the route's source is the current address. The
+    /// choice then doesn't depend on the order in which answers arrive.
     async fn resolve_contacts(&mut self, cluster: &ClusterFacts) {
         let runtime = Arc::clone(&self.clock.runtime);
         let contacts = cluster.contacts.iter();
@@ -342,12 +342,13 @@ impl AddressWatcher {
         local.extend(Some(self.bound).filter(|ip| !ip.is_unspecified()));
         local.retain(|ip| runtime.is_local_ip(*ip).unwrap_or(*ip == self.bound));
         let towards = |targets: &[IpAddr]| routes::towards(runtime, self.bound, targets);
-        // Contact points may be gone or may be virtual IPs, so only rely on them until a node has
-        // responded.
+        // Contact points may be gone or may be virtual IPs, so the routes to them are only used
+        // until some node has responded.
         let mut sources = towards(&cluster.members);
         let dialed_from = cluster.dials.source;
-        // Members' addresses can change, so two nodes that only followed each other could swap
-        // networks forever. The route to a contact point that has responded anchors them.
+        // Members' addresses can change, and two nodes that each followed the route to the other
+        // could swap networks forever. To prevent that, also use the route to a contact point that
+        // has responded.
         let dialed = dialed_from.into_iter().chain(cluster.dials.contact_source);
         sources.extend(dialed.filter(|ip| routes::is_available(runtime, self.bound, *ip)));
         if sources.is_empty() {
@@ -385,7 +386,8 @@ impl AddressWatcher {
 
     /// Returns the bind name's new address if it has moved to another address on this machine.
     ///
-    /// Such a move stops the node, so DNS is ignored for as long as members can still reach it.
+    /// Such a move stops the node, so DNS is ignored for as long as members can still reach the
+    /// node.
     async fn new_bind_ip(&self, facts: &Facts) -> Option<IpAddr> {
         let works = (facts.has_datagrams || facts.is_accepted) && !facts.has_lost_bound();
         let name = self.bind_name.as_ref().filter(|_| !works)?;

@@ -34,8 +34,8 @@ pub(super) fn is_available(runtime: &dyn NodeRuntime, bound: IpAddr, ip: IpAddr)
 
 /// Returns the source address for reaching `target`.
 ///
-/// A local target may be a virtual IP that later moves to another host, so in that case the route
-/// to one of its neighbours is used instead.
+/// A local target may be a virtual IP that later moves to another host, so for a local target this
+/// uses the route to a neighbouring address instead.
 fn source(runtime: &dyn NodeRuntime, target: IpAddr) -> Option<IpAddr> {
     if is_local(runtime, target) {
         neighbour_source(runtime, target).or(Some(target))

@@ -22,13 +22,14 @@ pub(super) struct Facts {
     pub(super) literal: Option<IpAddr>,
     /// What the advertised name resolves to, or `None` if no name is configured.
     pub(super) answers: Option<Vec<IpAddr>>,
-    /// Which of the bound address, the DNS answers and the current address are assigned to this
-    /// host.
+    /// The addresses that are assigned to this host, out of the bound address, the DNS answers and
+    /// the current address.
     pub(super) local: Vec<IpAddr>,
     /// Non-local addresses through which the node has successfully dialed itself.
     pub(super) forwarded: Vec<IpAddr>,
-    /// The source addresses this host uses to reach the cluster, best first. These include the
-    /// sources of recent successful dials, so that a route leading nowhere can't displace them.
+    /// The source addresses this host uses to reach the cluster, best first. The list includes the
+    /// source addresses of recent successful dials, so that a route leading nowhere can't displace
+    /// an address that works.
     pub(super) routes: Vec<IpAddr>,
     /// The source address for reaching the first DNS answer.
     pub(super) answer_route: Option<IpAddr>,
@@ -37,8 +38,8 @@ pub(super) struct Facts {
     pub(super) current: Option<Choice>,
     /// The most recent local address that was chosen because the name resolved to it.
     pub(super) local_answer: Option<IpAddr>,
-    /// Whether datagrams have arrived from members since the previous check. Members only send them
-    /// to the advertised address, so this shows that it works.
+    /// Whether datagrams have arrived from members since the previous check. Members only send
+    /// datagrams to the advertised address, so their arrival shows that the address works.
     pub(super) has_datagrams: bool,
     /// Whether a contact point has accepted the current address and other members are live.
     pub(super) is_accepted: bool,
@@ -146,8 +147,8 @@ impl Facts {
         } else if self.is_on_route(ip) {
             self.has_datagrams || self.is_accepted || was_kept
         } else {
-            // Incoming datagrams outweigh the routes, unless the address was an initial guess that
-            // no route ever confirmed, such as a virtual IP.
+            // Keep an address that still receives datagrams, even if the routes disagree. The
+            // exception is an initial guess that no route ever confirmed, such as a virtual IP.
             self.has_datagrams && was_kept
         };
         stays.then_some(ip)
@@ -262,12 +263,13 @@ impl Facts {
 
     /// Decides how far to trust an address that was taken from a route.
     ///
-    /// A name that points elsewhere casts doubt on the address. A missing name must not, since
-    /// service discovery often publishes a name only once its node is ready.
+    /// The address is unverified if the advertised name resolves to a different one. A name that
+    /// doesn't resolve must not count against the address, since service discovery often publishes
+    /// a name only once its node is ready.
     ///
-    /// If a `Known` address is refused permanently, the node stops. That status is therefore only
-    /// given when we aren't waiting for a name, and the address is either the bound one or was
-    /// chosen again after a refusal.
+    /// If a `Known` address is refused permanently, the node stops. An address is therefore only
+    /// `Known` if we aren't waiting for a name to resolve. It must also be the bound address, or
+    /// have been chosen again after a refusal.
     fn status_of_route(&self, ip: IpAddr) -> AddressStatus {
         if self.usable_answers().next().is_some() {
             Unverified

@@ -1,9 +1,10 @@
 //! Tests whether an address leads back to this node, by dialing it.
 //!
-//! This tells a port forward, which usually works from the inside too, apart from a stale address
-//! that is dead or now belongs to another pod. Merely seeing a connection arrive proves nothing,
-//! because that other pod could be testing our address at the same moment. Each self-dial therefore
-//! sends [`MAGIC`] followed by a token that identifies the process.
+//! This distinguishes a port forward from a stale address. A port forward usually works from the
+//! inside too, whereas a stale address is dead or now belongs to another pod. Merely seeing a
+//! connection arrive proves nothing, because that other pod could be testing our address at the
+//! same moment. Each self-dial therefore sends [`MAGIC`] followed by a token that identifies the
+//! process.
 
 use std::future::pending;
 use std::net::{IpAddr, SocketAddr};

@@ -1,11 +1,11 @@
 //! Detects clock skew, so that it isn't misreported as a certificate problem.
 //!
-//! A contact point includes its current time when it answers a dry run. If it rejects our
-//! certificate's validity dates, we don't get its time, but the dates still give a lower bound on
-//! the skew: the certificate must be valid by our clock, or the node wouldn't have started, so the
-//! contact point's clock must lie outside the validity period. The same reasoning works in reverse,
-//! since a contact point wouldn't have started with a certificate that isn't yet valid by its own
-//! clock.
+//! A contact point includes its current time when it answers a dry run. If the contact point
+//! rejects our certificate's validity dates, we don't learn its time, but the dates still give a
+//! lower bound on the skew. The certificate must be valid by our clock, or this node wouldn't have
+//! started. The contact point's clock must therefore lie outside the validity period. The same
+//! reasoning works in reverse, since a contact point wouldn't have started with a certificate that
+//! isn't yet valid by its own clock.
 
 use std::time::Duration;
 
@@ -23,8 +23,8 @@ pub struct ClockSkew {
     pub amount: Duration,
     /// Whether `amount` was calculated from the time reported by the contact point.
     ///
-    /// If not, it is a lower bound, and assumes that the clocks are at fault rather than a
-    /// differing CA certificate.
+    /// If not, `amount` is a lower bound. It assumes that the clocks are at fault, and not that the
+    /// two nodes have different CA certificates.
     pub is_exact: bool,
 }
 

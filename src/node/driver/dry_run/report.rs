@@ -27,8 +27,8 @@ pub struct DryRunReport {
     pub is_running: bool,
     /// The node's certificate, or `None` without TLS.
     pub certificate: Option<OwnCertificate>,
-    /// Whether the node would form its own cluster and become ready if all reachable contact points
-    /// had the opposite TLS setting.
+    /// Whether the node would form its own cluster and become ready after a TLS mismatch with every
+    /// reachable contact point.
     pub ready_on_tls_mismatch: bool,
     /// The contact points in the configured order, each with one attempt per address.
     pub contacts: Vec<(ContactPoint, Vec<DryRunAttempt>)>,

@@ -47,7 +47,8 @@ struct CallSlot {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Credit {
     Release,
-    /// Keep it for now to limit slow work, and release it once that work is done.
+    /// Keep the credit until slow work is done, which limits how much of that work the peer can
+    /// start.
     Hold,
 }
 
@@ -120,7 +121,7 @@ impl IncomingCall {
     /// The queue is then responsible for bounding its own size. Returns `false` if the caller has
     /// given up, in which case the message should be dropped.
     ///
-    /// The peer limits each subject to half of its window, but only counts calls that haven't been
+    /// The peer limits each subject to half of the window, but only counts calls that haven't been
     /// accepted yet. If queued messages held on to their credit, they could use up the other half.
     pub fn accept_queued(&mut self) -> bool {
         if !self.accept() || !self.is_accepted {

@@ -84,7 +84,7 @@ pub trait IncomingHandler: Send + Sync {
 /// Describes why a message connection closed.
 #[derive(Debug)]
 pub struct ChannelClosed {
-    /// The refusal code and what caused the close.
+    /// The refusal code and what caused the connection to close.
     pub reason: CloseReason,
     /// The socket error, if there was one.
     pub source: Option<io::Error>,

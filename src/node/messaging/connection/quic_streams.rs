@@ -13,12 +13,12 @@
 //! reports how many bytes QUIC has accepted by feeding the session `Window` frames.
 //!
 //! `Stop` is also sent on the first stream. Using QUIC's own signal would require idle writers to
-//! wait in `SendStream::stopped`, and if the stream is reset, quinn doesn't free that waiter until
-//! the connection closes.
+//! wait in `SendStream::stopped`. If the stream were then reset, quinn wouldn't free that waiter
+//! until the connection closed.
 //!
 //! QUIC streams are matched to session streams by order, since both sides see each opener's streams
 //! in the order of their `Opened` frames. Sending an id on the stream wouldn't work, because QUIC
-//! discards it if the stream is reset immediately.
+//! discards the id if the stream is reset immediately.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::convert::Infallible;
@@ -33,7 +33,7 @@ use phalanx_gossip::wire::hello::ConnectionSide;
 use phalanx_messages::StreamId;
 use phalanx_messages::wire::SessionFrame;
 
-/// Headroom in QUIC's stream limit, on top of twice the number of open streams, since QUIC keeps
+/// QUIC's stream limit is twice the number of open streams plus this headroom, since QUIC keeps
 /// counting a closed stream for a moment. Each allowed stream costs 80 bytes.
 const STREAMS_SPARE: usize = 256;
 
@@ -118,7 +118,7 @@ impl Drop for QuicByteStream {
     /// runtime is shutting down.
     ///
     /// quinn finishes a stream on drop, so the peer would otherwise mistake a truncated stream for
-    /// a complete one. This way it sees the same error as over TCP.
+    /// a complete one. This way, the peer sees the same error as over TCP.
     fn drop(&mut self) {
         if !self.has_sent {
             self.connection.close(VarInt::from_u32(0), &[]);

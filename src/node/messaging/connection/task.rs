@@ -8,8 +8,8 @@
 //!   flush**. See [`crate::transport::link`] for why.
 //! * It never stops reading. Credit limits what the peer can send, so a slow application only
 //!   blocks its own callers.
-//! * It sends the output of commands, and replies to short messages, before reading more, because a
-//!   caller is waiting for them.
+//! * Before reading more, it sends the output of commands and any replies to short messages,
+//!   because a caller is waiting for them.
 //! * After the process has been paused, it reads before firing timers, since the silence may have
 //!   been on our side.
 
@@ -120,8 +120,8 @@ impl SessionTask {
     /// Drives the connection, completing once it has closed and every caller has its result.
     ///
     /// Each poll runs one round, or two if the first only handled a single message. If there is
-    /// more to do, it yields so that any tasks it has just woken can run first, and may then resume
-    /// on another thread.
+    /// more to do, the task yields so that any tasks it has just woken can run first. It may then
+    /// resume on another thread.
     fn poll(&mut self, cx: &mut Context<'_>) -> Poll<SocketFailure> {
         let mut read = if self.shared.take_woken() {
             Poll::Ready(Ok(()))

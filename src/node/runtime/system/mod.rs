@@ -112,7 +112,8 @@ impl NodeRuntime for SystemRuntime {
 /// Resolves a name, without caching.
 ///
 /// Only the system resolver knows how long a lookup may take: by default it waits 5 s for each
-/// silent name server before trying the next. A timeout of our own would discard those answers.
+/// silent name server before trying the next. A timeout of our own would discard answers from the
+/// later servers.
 async fn resolve(host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
     if let Ok(ip) = host.parse::<IpAddr>() {
         return Ok(vec![SocketAddr::new(ip, port)]);

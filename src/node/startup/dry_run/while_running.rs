@@ -45,8 +45,8 @@ pub(super) fn local_dial_addr(bound: SocketAddr) -> SocketAddr {
     SocketAddr::new(ip, bound.port())
 }
 
-/// Returns whether the port is held by our own running node. If so, clears the failures that this
-/// explains.
+/// Returns whether the port is held by our own running node. If so, clears any failures that the
+/// running node accounts for.
 pub(super) fn recognize_running_node(
     runtime: &dyn NodeRuntime,
     in_use: &BindError,

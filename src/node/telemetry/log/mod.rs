@@ -3,10 +3,10 @@
 //! Each event is logged as one line, using the same terms as the JSON output, the metrics and the
 //! documentation.
 //!
-//! Some lines can be triggered at any rate by other nodes, whether by outsiders connecting or by
-//! members repeatedly failing and recovering, so a [`LogLimiter`] rate-limits them. Member events
-//! are still published when their lines are suppressed, so that events and views always agree.
-//! Counters are never limited.
+//! Other nodes can trigger some lines at any rate: outsiders by connecting, and members by
+//! repeatedly failing and recovering. A [`LogLimiter`] rate-limits those lines. Member events are
+//! still published when their lines are suppressed, so that events and views always agree. Counters
+//! are never limited.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::io;
@@ -25,8 +25,8 @@ use phalanx_time::{ErrorChain, Timestamp};
 use tracing::Level;
 use tracing::field::display;
 
-/// How many recent refusals to remember. This is more than one round of attempts at all contact
-/// points produces.
+/// How many recent refusals to remember. Trying every contact point once produces fewer refusals
+/// than this.
 const REFUSALS_MAX: usize = 64;
 
 /// The `tracing` target for the line logged when a refusal stops the node.
@@ -172,8 +172,9 @@ impl NodeLog {
         }
     }
 
-    /// Logs an event, subject to rate limits, and returns whether to publish it. Only excess
-    /// refusals are dropped, since outsiders could otherwise flood subscribers with them.
+    /// Logs an event, subject to rate limits, and returns whether to publish it. The only events
+    /// left unpublished are refusals over the limit, since outsiders could otherwise flood
+    /// subscribers with them.
     pub(crate) fn event(&mut self, now: Timestamp, event: &Event) -> bool {
         self.record_dial_back(event);
         if let Event::Stopped {
@@ -378,8 +379,8 @@ const fn level_of(severity: Severity) -> Level {
     }
 }
 
-/// Returns the member if the event is one that a bad link or a struggling process can repeat
-/// indefinitely.
+/// Returns the member that an event is about, if a bad link or a struggling process could repeat
+/// the event indefinitely.
 const fn unstable_member(event: &Event) -> Option<&MemberId> {
     match event {
         Event::MemberDied { record, .. }

@@ -1,9 +1,9 @@
 //! A seedable replacement for the key that quinn uses to encrypt address validation tokens.
 //!
-//! quinn's default key is random, which breaks deterministic simulation: a dialer that has given up
-//! parses the token in a late Retry packet as frames, so the token's bytes affect what it sends
-//! next. We implement quinn's traits ourselves because the key type it accepts comes from either
-//! aws-lc-rs or ring, depending on which features other crates enable.
+//! quinn's default key is random, which breaks deterministic simulation. If a Retry packet arrives
+//! after the dialer has given up, the dialer parses the token as frames, and the token's bytes then
+//! affect what the dialer sends next. We implement quinn's traits ourselves because the key type it
+//! accepts comes from either aws-lc-rs or ring, depending on which features other crates enable.
 
 use aws_lc_rs::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce};
 use aws_lc_rs::hkdf::{HKDF_SHA256, Prk, Salt};

@@ -9,12 +9,12 @@
 //! A rejected certificate fails the handshake. The refusing node learns the exact reason from its
 //! [`PeerVerdict`], while the refused node only gets a TLS alert, which `alert_code` turns into a
 //! coarser code. TLS 1.3 clients finish their handshake before the server has seen their
-//! certificate, so for them the alert arrives on the established connection.
+//! certificate, so a refused client receives the alert on the established connection.
 //!
 //! # Peers that aren't nodes
 //!
-//! Every node offers the same [`ALPN`] protocol, leaving version negotiation to the hellos, so a
-//! peer that doesn't offer it can't be a node. If that peer is a server, the result is
+//! Every node offers the same [`ALPN`] protocol, since versions are negotiated later in the hellos.
+//! A peer that doesn't offer this protocol can't be a node. If that peer is a server, the result is
 //! `ProtocolViolation`, which is transient because a node may take over the address later. If it is
 //! a client, it is usually a monitoring tool reading the certificate, and is treated as a port
 //! check.
@@ -124,8 +124,8 @@ pub async fn connect<S: AsyncStream + 'static>(
 /// Drives a client handshake to completion, including sending any alert.
 ///
 /// We can't leave this to tokio-rustls, which drops the connection on failure and with it the
-/// negotiated protocol. That protocol is how we tell an untrusted node, which is a permanent error,
-/// from a web server that happens to hold a node's future address.
+/// negotiated protocol. We need that protocol to tell an untrusted node from a web server that
+/// happens to hold a node's future address. Only the untrusted node is a permanent error.
 async fn run_handshake(
     connection: &mut ClientConnection,
     stream: &mut impl AsyncStream,

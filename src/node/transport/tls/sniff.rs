@@ -10,8 +10,8 @@
 //! | plaintext | 0x16 | [`UNEXPECTED_MESSAGE`], then half-close and drain |
 //! | either | anything else | none; treated as a port check and closed |
 //!
-//! No TLS 1.3 server would answer a valid ClientHello with that alert (RFC 8446 §6.2), so a TLS
-//! dialer that receives it knows it has reached a plaintext node.
+//! No TLS 1.3 server would answer a valid ClientHello with [`UNEXPECTED_MESSAGE`] (RFC 8446 §6.2),
+//! so a TLS dialer that receives this alert knows it has reached a plaintext node.
 
 use std::io;
 
