@@ -27,16 +27,16 @@ pub struct AdminConfig {
 }
 
 impl AdminConfig {
-    /// Returns whether client CAs are configured. If so, reading metrics requires a client
-    /// certificate or the token on any address, unless metrics are public.
+    /// Returns whether client CAs are configured. If they are, clients need a certificate or the
+    /// token to read metrics, whatever address the port listens on. Public metrics are exempt.
     #[doc(hidden)]
     #[must_use]
     pub fn has_client_ca(&self) -> bool {
         self.tls.as_ref().is_some_and(|tls| tls.clients.is_some())
     }
 
-    /// Returns the setting that must be configured before the management port may listen on `ip`,
-    /// if any. Loopback addresses are always allowed.
+    /// Returns the setting, if any, that must be configured before the management port may listen
+    /// on `ip`. Loopback addresses are always allowed.
     #[doc(hidden)]
     #[must_use]
     pub fn missing_auth(&self, ip: IpAddr) -> Option<&'static str> {
@@ -44,8 +44,8 @@ impl AdminConfig {
         (!is_protected).then_some("management.server.token")
     }
 
-    /// Returns the setting that must be configured before the metrics port may listen on `ip`, if
-    /// any. Metrics must either be public or be protected by a token or client certificates.
+    /// Returns the setting, if any, that must be configured before the metrics port may listen on
+    /// `ip`. Metrics must either be public or be protected by a token or client certificates.
     #[doc(hidden)]
     #[must_use]
     pub fn missing_metrics_auth(&self, ip: IpAddr) -> Option<&'static str> {

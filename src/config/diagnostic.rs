@@ -117,6 +117,6 @@ pub(super) struct Diagnostics {
     /// Where the first setting for the other role was found.
     pub(super) other_section: Option<SettingSource>,
     /// Warnings about protections configured for the other role, keyed by the path of this role's
-    /// equivalent setting. Each is only reported if that setting is missing.
+    /// equivalent setting. A warning is only reported if this role's setting is missing.
     pub(super) other_access_control: BTreeMap<&'static str, Diagnostic>,
 }

@@ -10,8 +10,8 @@ use phalanx_node::NodeBuilder;
 /// Loads the settings that `phalanx broker` or `phalanx gateway` would use into a node builder.
 ///
 /// `ZEEBE_…` environment variables override the YAML `file`, and later calls on the builder
-/// override both, except that contact points and metadata are added to the loaded values. Warnings,
-/// such as those about unknown settings, are logged with `tracing`.
+/// override both. Contact points and metadata are the exception: the builder adds them to the
+/// loaded values. Warnings, such as those about unknown settings, are logged with `tracing`.
 ///
 /// The daemon's defaults apply, so a broker's member id is `0` unless you change it. The
 /// `management.server` settings are validated, but no management port is opened.

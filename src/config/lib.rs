@@ -1,7 +1,7 @@
 //! Loads a node's settings from a YAML file and the environment, using Zeebe's names and defaults.
 //!
 //! [`load()`] returns a [`NodeConfig`](phalanx_node::NodeConfig) along with any warnings and the
-//! [`ResolvedSettings`], which record each value's [`SettingSource`]. Every value it returns is
+//! [`ResolvedSettings`], which record each value's [`SettingSource`]. Every returned value is
 //! within its documented range. If loading fails, the [`ConfigError`] lists all the problems rather
 //! than just the first. This package never opens certificate, key or token files.
 //!

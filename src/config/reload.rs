@@ -148,8 +148,8 @@ impl ReloadableConfig {
         // restart.
         let has_same_token = contact_token(&current) == contact_token(&settings);
         let is_contacts = |key: &str| CONTACT_POINTS.matches(key) && has_same_token;
-        // TLS can't be toggled at run time, so if the switch changed, the other TLS settings must
-        // wait for the restart too.
+        // TLS can't be toggled at run time. If the TLS switch has changed, the other TLS settings
+        // must wait for the restart too.
         let has_same_switch = !changed.iter().any(|key| key.ends_with(".security.enabled"));
         let is_applied = |key: &str| (has_same_switch && is_reloadable(key)) || is_contacts(key);
         let has_new_contacts = changed.iter().any(|key| is_contacts(key));

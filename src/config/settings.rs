@@ -118,8 +118,8 @@ impl ResolvedSettings {
             .collect()
     }
 
-    /// Returns an error for each setting that a bare key in `new` would clear, since bare keys are
-    /// what a template produces when a value is missing.
+    /// Returns an error for each setting that a bare key in `new` would clear. A template produces
+    /// a bare key when a value is missing.
     pub(super) fn validate_reload(&self, new: &Self) -> Vec<Diagnostic> {
         let changed = self.changed(new);
         new.bare_keys
@@ -311,7 +311,8 @@ fn missing_unit_warning(
 
 /// Parses `text`, returning a message and a remedy if it is invalid.
 fn parse(key: &SettingKey, text: &str) -> Result<SettingValue, (String, String)> {
-    // A secret may contain `$(`, but an unexpanded `$(NAME)` reference would be easy to guess.
+    // A secret may legitimately contain `$(`. However, a secret that is just an unexpanded
+    // `$(NAME)` reference would be easy to guess.
     let is_reference = text.trim().starts_with("$(") && text.trim().ends_with(')');
     if key.spec.is_secret && !is_reference {
         return Ok(SettingValue::Secret(text.into()));

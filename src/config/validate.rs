@@ -17,8 +17,8 @@ use phalanx_trust::{Secret, TlsConfig};
 
 /// Pairs of mutually exclusive settings.
 ///
-/// Order matters, because a node with TLS enabled and no key store must set one setting from each
-/// of the first two pairs.
+/// The order of the pairs matters. If TLS is enabled and there is no key store, one setting from
+/// each of the first two pairs is required.
 const EXCLUSIVE: [[KeySuffix; 2]; 10] = [
     [
         suffix!(".security.certificateChainPath"),
@@ -182,8 +182,8 @@ impl<'a> ConfigValidator<'a> {
     /// Warns if the node id is out of range for the cluster size, or if a multi-broker cluster has
     /// no contact points.
     ///
-    /// Neither is an error. Zeebe doesn't check them, and it is fine for one broker to have no
-    /// contact points, although if none has any, each will form its own cluster.
+    /// Neither case is an error, and Zeebe doesn't check for them. It is fine for one broker to
+    /// have no contact points, but if no broker has any, each will form its own cluster.
     fn cluster_size(&mut self, node: &NodeConfig) {
         let size = self.setting(suffix!(".clusterSize"));
         let node_id = self.setting(suffix!(".nodeId"));
@@ -240,8 +240,8 @@ impl<'a> ConfigValidator<'a> {
 
     /// Validates the schemes and join tokens in the contact points.
     ///
-    /// A scheme doesn't enable TLS, so one that contradicts the TLS switch is an error. An embedded
-    /// token applies to the whole node.
+    /// A scheme doesn't enable TLS, and it is an error for a scheme to contradict the TLS switch.
+    /// An embedded token applies to the whole node.
     fn contact_points(&mut self, node: &mut NodeConfig) {
         let contacts = self.setting(suffix!(".initialContactPoints"));
         let switch = self.setting(suffix!(".security.enabled"));
@@ -286,9 +286,9 @@ impl<'a> ConfigValidator<'a> {
         }
     }
 
-    /// Reports protections configured only for the other role, as an error for the TLS switch and
-    /// as a warning otherwise. Configuring both roles is fine, since brokers and gateways may share
-    /// a file.
+    /// Reports protections that are configured only for the other role. This is an error for the
+    /// TLS switch and a warning for anything else. Configuring both roles is fine, since brokers
+    /// and gateways may share a file.
     fn other_access_control(&mut self, node: &NodeConfig) {
         let is_given = |setting: &Setting| !setting.source.is_default();
         let mut settings = self.settings.iter();
@@ -356,8 +356,8 @@ impl<'a> ConfigValidator<'a> {
 
     /// Checks the cluster's TLS settings.
     ///
-    /// With TLS enabled, the node needs a certificate and a key. With it disabled, settings that
-    /// require TLS are errors, and those that merely have no effect are warnings.
+    /// With TLS enabled, the node needs a certificate and a key. With TLS disabled, settings that
+    /// require TLS cause errors, while settings that merely have no effect cause warnings.
     fn security(&mut self, node: &NodeConfig) {
         let switch = self.setting(suffix!(".security.enabled"));
         if !switch.bool() {
@@ -394,7 +394,7 @@ impl<'a> ConfigValidator<'a> {
     }
 
     /// Returns the management port's TLS configuration, or `None` if TLS is disabled or not
-    /// configured. It requires either a pair of PEM files or a key store.
+    /// configured. TLS requires either a pair of PEM files or a key store.
     fn management_tls(&mut self, mut tls: AdminTlsConfig) -> Option<AdminTlsConfig> {
         let [enabled, certificate, key, store, authorities] = [
             suffix!(".ssl.enabled"),

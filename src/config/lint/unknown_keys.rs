@@ -176,8 +176,9 @@ impl UnknownName {
         key.expect("every section has both token settings")
     }
 
-    /// Returns whether the name mentions TLS, could import the TLS switch or is a misspelling of
-    /// the switch. Phalanx's own TLS settings count even without their `zeebe` prefix.
+    /// Returns whether the name might be an attempt to enable TLS. That is the case if it mentions
+    /// TLS, could import the TLS switch or is a misspelling of the switch. Phalanx's own TLS
+    /// settings count even without their `zeebe` prefix.
     fn may_enable_tls(&self, intended: Option<&SettingKey>) -> bool {
         let is_ours = intended.is_some_and(|key| key.security_name().is_some());
         self.is_in(&SPRING_SOURCES)
@@ -199,8 +200,8 @@ impl UnknownName {
         roles.find(|role| self.normalized.contains(role.as_str()))
     }
 
-    /// Returns the keys the name could have meant, which belong to either the management server or
-    /// the role it mentions.
+    /// Returns the keys that the user could have meant. These belong either to the management
+    /// server or to the role that the name mentions.
     fn candidate_keys(&self, role: Role) -> impl Iterator<Item = &'static SettingKey> {
         let is_management = self.is_in(&["management", "server"]);
         let section = (!is_management).then(|| self.named_role().unwrap_or(role));

@@ -95,8 +95,9 @@ impl SettingKey {
         matches!(self.spec.kind, ValueKind::IdentityRule(_))
     }
 
-    /// Returns whether the key is a security setting or a token. These reject empty strings, which
-    /// is what templates and compose files produce when a secret is missing.
+    /// Returns whether the key is a security setting or a token. These settings reject empty
+    /// strings, because templates and compose files produce an empty string when a secret is
+    /// missing.
     pub(crate) fn is_security_setting(&self) -> bool {
         self.security_name().is_some() || self.spec.name.starts_with("ssl.") || self.guards_access()
     }
@@ -105,8 +106,8 @@ impl SettingKey {
     ///
     /// These values must never be dropped silently, whether through a bare key or by being set only
     /// for the other role. TLS settings count by default, so new ones are covered automatically.
-    /// The exceptions are the TLS switch, which has its own checks, and the credentials, without
-    /// which the node won't start.
+    /// There are two exceptions: the TLS switch has its own checks, and a node won't start without
+    /// its credentials.
     pub(crate) fn guards_access(&self) -> bool {
         if let Some(name) = self.security_name() {
             let exceptions = ["enabled", "certificateChain", "keyStore", "privateKey"];
@@ -145,8 +146,8 @@ impl SettingKey {
         Some(self.path.split_once(".security.")?.1)
     }
 
-    /// Returns whether accidentally falling back to the default deserves a warning, because it
-    /// would disable TLS or make every broker node 0.
+    /// Returns whether to warn if the key accidentally falls back to its default. This applies to
+    /// defaults that would disable TLS or give every broker node id 0.
     pub(crate) fn has_risky_default(&self) -> bool {
         self.is_tls_switch() || self.path == "zeebe.broker.cluster.nodeId"
     }

@@ -25,7 +25,8 @@ pub const LOG_LEVEL_VARIABLE: &str = "ZEEBE_LOG_LEVEL";
 pub(crate) struct RawSettingValue {
     pub(crate) key: &'static SettingKey,
     pub(crate) source: SettingSource,
-    /// The value's text and source. List elements are keyed by index, and a whole value by `None`.
+    /// The value's text and source. The map key is the index for a list element, or `None` for a
+    /// whole value.
     texts: BTreeMap<Option<usize>, (String, SettingSource)>,
     pub(crate) syntax: ValueSyntax,
 }
@@ -73,8 +74,8 @@ impl RawSettingValue {
             // Rules and tokens may contain commas, and a private key must stay in one piece to be
             // recognised and masked.
             let is_contact = self.key.spec.kind == ValueKind::ContactPoint && !text.contains('@');
-            // Never split a rule from a file, which has its own list syntax. Splitting `.*,prod`
-            // would match every name.
+            // Never split a rule that comes from a file, since YAML has its own list syntax.
+            // Splitting `.*,prod` would produce a rule that matches every name.
             let is_one_rule = self.key.is_identity_rule() && self.syntax != ValueSyntax::Variable;
             let is_one =
                 is_inline_pem_or_der(text) || is_one_rule || (index.is_some() && !is_contact);
@@ -242,7 +243,7 @@ impl<'a> ConfigSourceReader<'a> {
         self.finish()
     }
 
-    /// Reads one name and value. `source` locates the value, and `name_source` the name.
+    /// Reads one name and value. `source` is the value's location, and `name_source` is the name's.
     fn read_entry(
         &mut self,
         name: &str,
