@@ -91,8 +91,8 @@
 //! 3. Run `cargo test -p phalanx-simulation --lib -- invariants mutation`.
 //!
 //! Some invariants can only be violated from inside the state machine, which requires a switch in
-//! `phalanx_gossip::fault_injection`. There are currently four switches. Keep it to ten at most,
-//! since anyone reading the state machine has to remember that they are off.
+//! `phalanx_gossip::fault_injection`. There are currently four switches. There should never be more
+//! than ten, since anyone reading the state machine has to remember that they are off.
 
 // The tests include experiments from `benches/papers`, which refer to this crate by name.
 #[cfg(test)]

@@ -59,7 +59,7 @@ pub(crate) struct StartClocks {
     monotonic: Timestamp,
 }
 
-/// A clock that read `reading` at network time `at` and has been running at `rate` since.
+/// A clock that showed `reading` at network time `at` and has been running at `rate` ever since.
 #[derive(Clone, Copy, Debug)]
 struct DriftingClock {
     at: Timestamp,
@@ -110,8 +110,8 @@ impl NodeClocks {
                 .saturating_since(at_start.monotonic)
     }
 
-    /// Converts a process's `time` to network time. Returns `None` if the clock will never get
-    /// there at its current speed.
+    /// Converts a process's `time` to network time. Returns `None` if the clock will never reach
+    /// that time at its current speed.
     pub(crate) fn network_time_at(
         &self,
         at_start: StartClocks,

@@ -43,7 +43,7 @@ impl HostTable {
     ///
     /// # Panics
     ///
-    /// Panics if the member id or address is already in use, or if only one of `trust` and
+    /// Panics if the member id or address is already in use. Also panics if only one of `trust` and
     /// [`MembershipOptions::certificate`] is set.
     pub(crate) fn add(
         &mut self,
@@ -76,7 +76,7 @@ impl HostTable {
         node
     }
 
-    /// Starts a process and returns how many the host has now started.
+    /// Starts a process and returns the total number of processes that the host has started.
     ///
     /// # Panics
     ///
@@ -305,7 +305,8 @@ impl SimHost {
         &self.options
     }
 
-    /// Returns the running process's credentials, or the next process's if none is running.
+    /// Returns the running process's credentials. If no process is running, returns the credentials
+    /// that the next process will use.
     pub(crate) const fn credentials(&self) -> Option<&HostCredentials> {
         match &self.process {
             Some(process) => process.credentials.as_ref(),

@@ -32,8 +32,8 @@ pub(crate) enum ScheduledEvent {
     Segment(TcpEndpointId, TcpSegment),
     /// A node finishes processing its current message, unless it was interrupted.
     ServiceDone(NodeId),
-    /// Segments sent to this endpoint time out if they have gone unacknowledged since the given
-    /// time.
+    /// Times out the segments sent to this endpoint if they have gone unacknowledged since the
+    /// given time.
     StreamTimeout(TcpEndpointId, Timestamp),
     /// A node's timer fires, unless it has been superseded.
     Timer(NodeId),

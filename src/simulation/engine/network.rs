@@ -193,8 +193,8 @@ impl Network {
 
     /// Kills a node if it is running, then immediately restarts it at a new address.
     ///
-    /// If another node was using that address, it can still send packets but will no longer receive
-    /// any.
+    /// If another node was using that address, that node can still send packets but will no longer
+    /// receive any.
     pub fn restart_at(&mut self, node: NodeId, addr: SocketAddr) {
         self.crash(node);
         self.world.hosts.move_to(node, addr);
@@ -205,8 +205,8 @@ impl Network {
 
     /// Asks a node to leave gracefully.
     ///
-    /// The node stops once other members have acknowledged the leave, or after
-    /// [`leave_timeout`](NetworkOptions::leave_timeout).
+    /// The node stops once other members have acknowledged the leave or
+    /// [`leave_timeout`](NetworkOptions::leave_timeout) has elapsed.
     pub fn leave(&mut self, node: NodeId) {
         let now = self.world.time_at(node);
         let deadline = now + self.world.options.leave_timeout;
@@ -416,8 +416,8 @@ impl Network {
     ///
     /// # Errors
     ///
-    /// Returns the first [`InvariantViolation`], whether a safety invariant was broken or a
-    /// liveness invariant wasn't met in time.
+    /// Returns the first [`InvariantViolation`]. This can be a safety invariant that was broken or
+    /// a liveness invariant that wasn't met in time.
     pub fn heal_and_check(
         &mut self,
         recovery: &RecoveryOptions,
@@ -505,7 +505,8 @@ impl Network {
         self.world.now()
     }
 
-    /// Returns the current time as seen by a node's process, or its wall clock if it isn't running.
+    /// Returns the current time as seen by a node's process. If the node isn't running, returns its
+    /// wall-clock time.
     #[must_use]
     pub fn time_at(&self, node: NodeId) -> Timestamp {
         self.world.time_at(node)
@@ -546,7 +547,8 @@ impl Network {
         self.world.checker.views().state(observer, subject)
     }
 
-    /// Returns how many live members a node sees, including itself, or 0 if it isn't running.
+    /// Returns how many live members a node sees, including itself. Returns 0 if the node isn't
+    /// running.
     #[must_use]
     pub fn live_members_seen_by(&self, observer: NodeId) -> usize {
         let others = self.world.checker.views().live(observer);

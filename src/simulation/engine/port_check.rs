@@ -10,8 +10,8 @@
 //! same effect, since a SYN is only retransmitted after a second. A firewall that rejects
 //! connections refuses the check immediately.
 //!
-//! Like the real driver, the node holds an accepted connection open for the requested wait, and
-//! tries once more if the listener closes in the meantime.
+//! Like the real driver, the node holds an accepted connection open for the requested time. If the
+//! listener closes during that time, the node tries once more.
 
 use std::net::SocketAddr;
 use std::time::Duration;

@@ -191,7 +191,8 @@ pub(crate) struct InputQueue {
     /// When the first input in `inbox` will be finished, or `None` if it hasn't been started.
     done_at: Option<Timestamp>,
     paused: bool,
-    /// How many inputs are left over from a pause. Timers are suspended until this reaches zero.
+    /// How many of the inputs that queued up during a pause are still unprocessed. Timers are
+    /// suspended until this reaches zero.
     backlog: usize,
 }
 

@@ -1,8 +1,8 @@
 //! Node credentials and a model of the TLS handshake.
 //!
-//! No encryption actually takes place. A handshake costs the same round trips as TLS 1.3 (RFC 8446
-//! §2) and the bytes listed below, and leaves both nodes with the same exporter value. Certificates
-//! are real, however, and their chains are verified by [`TlsContext`].
+//! No encryption actually takes place. A handshake takes as many round trips as in TLS 1.3 (RFC
+//! 8446 §2) and sends the number of bytes listed below. Afterwards, both nodes have the same
+//! exporter value. Certificates are real, however, and their chains are verified by [`TlsContext`].
 //!
 //! The sizes match rustls as Phalanx configures it: X25519MLKEM768 hybrid key exchange, AES-256-GCM
 //! with SHA-384, ALPN and no session tickets. `tests/it/tls/handshake_sizes.rs` checks them against

@@ -95,8 +95,8 @@ pub(crate) struct ObservedRecord {
 /// An `ObservedRecord` packed into twelve bytes, since there is one for every pair of nodes.
 #[derive(Clone, Copy, Debug)]
 struct PackedRecord {
-    /// The state in the low two bits, and the version index plus one in the rest. Zero means no
-    /// record.
+    /// The low two bits hold the state, and the remaining bits hold the version index plus one.
+    /// Zero means that there is no record.
     version_and_state: u32,
     /// A timestamp in microseconds, split in two to avoid the padding a `u64` would need.
     since: [u32; 2],

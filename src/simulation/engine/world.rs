@@ -83,7 +83,8 @@ impl SimWorld {
         self.queue.now()
     }
 
-    /// Returns the current time as seen by a node's process, or its wall clock if it isn't running.
+    /// Returns the current time as seen by a node's process. If the node isn't running, returns its
+    /// wall-clock time.
     pub(crate) fn time_at(&self, node: NodeId) -> Timestamp {
         self.hosts[node].time(self.now())
     }

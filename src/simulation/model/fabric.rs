@@ -29,8 +29,8 @@ pub(crate) const RETRANSMIT_TIMEOUT: Duration = Duration::from_millis(200);
 /// The initial retransmission timeout for SYN and SYN-ACK segments (RFC 6298 §2.1).
 pub(crate) const SYN_RETRANSMIT_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The network connecting the hosts. `Arrival` is the caller's delivery event, which is stored
-/// while a rule holds a datagram back.
+/// The network connecting the hosts. `Arrival` is the caller's type for delivery events. The fabric
+/// stores the event while a rule holds a datagram back.
 #[derive(Debug)]
 pub(crate) struct NetworkFabric<Arrival> {
     seed: u64,
@@ -126,8 +126,9 @@ impl<Arrival> NetworkFabric<Arrival> {
 
     /// Records when a rule is going to be removed.
     ///
-    /// A segment's retransmissions are all simulated when it is first sent, so the rule needs to
-    /// know its end time to avoid dropping those that happen later.
+    /// A segment's retransmissions are all simulated when the segment is first sent. The rule needs
+    /// to know its end time so that it doesn't drop retransmissions that happen after it has been
+    /// removed.
     pub(crate) fn set_rule_end(&mut self, rule: RuleId, at: Timestamp) {
         if let Some(rule) = self.rules.get_mut(&rule) {
             rule.ends_at = at;
@@ -163,8 +164,8 @@ impl<Arrival> NetworkFabric<Arrival> {
         self.transmit(now, Duration::ZERO, packet)
     }
 
-    /// Decides the fate of a packet, or of a retransmission sent `late` after the original. The
-    /// returned arrival times don't include `late`.
+    /// Decides whether and when a packet arrives. For a retransmission, `late` is how long after
+    /// the original it is sent. The returned arrival times don't include `late`.
     fn transmit(&mut self, now: Timestamp, late: Duration, packet: &Packet) -> PacketDelivery {
         let mut state = PacketState::new(packet, now);
         let mut held_by = None;
@@ -194,7 +195,8 @@ impl<Arrival> NetworkFabric<Arrival> {
 
     /// Sends a datagram and records it in the transcript.
     ///
-    /// Returns the rule holding it back, if any, and each surviving copy with its arrival time.
+    /// Returns the rule that is holding the datagram back, if any, and each surviving copy with its
+    /// arrival time.
     pub(crate) fn send_datagram(
         &mut self,
         now: Timestamp,
@@ -435,8 +437,8 @@ impl PacketState {
         }
     }
 
-    /// Samples the latencies. The first is sampled even for lost packets so that a loss doesn't
-    /// change the latency of later packets.
+    /// Samples the latencies. The first latency is sampled even for lost packets, so that a loss
+    /// doesn't change the latency of later packets.
     fn finish(self, rngs: &mut PacketRngs) -> PacketDelivery {
         let latency = self.latency.unwrap_or(LinkConfig::LAN.latency);
         let first = latency.sample(&mut rngs.latency);

@@ -1,8 +1,9 @@
 //! Rules that describe network faults.
 //!
 //! A [`FaultRule`] applies an effect to the packets on a set of links. Each packet passes through
-//! all active rules in the order they were added, followed by the link's own effects. It is lost if
-//! any of them drops it, queueing delays accumulate, and the first latency to be set wins.
+//! all active rules in the order they were added, followed by the link's own effects. The packet is
+//! lost if any of them drops it. Queueing delays add up, and if several latencies are set, the
+//! first one wins.
 
 use std::fmt;
 

@@ -14,8 +14,8 @@ use phalanx_time::Timestamp;
 pub struct LinkConfig {
     /// How long packets take to arrive.
     pub latency: Latency,
-    /// How packets are lost. TCP retransmits them, so connections see a delay instead, and time out
-    /// if it gets too long.
+    /// How packets are lost. TCP retransmits lost packets, so a connection sees a delay instead and
+    /// times out if that delay gets too long.
     pub loss: LossModel,
     /// The probability that a datagram is delivered twice, with a separate latency for each copy.
     /// TCP discards duplicates.
@@ -188,8 +188,8 @@ mod tests {
         assert!((1.2..1.3).contains(&mean_run), "{mean_run}");
     }
 
-    /// In the Gilbert–Elliott model, the path is bad p / (p + r) of the time, for 1 / r packets in
-    /// a row.
+    /// In the Gilbert–Elliott model, the path is bad p / (p + r) of the time, and the mean burst is
+    /// 1 / r packets long.
     #[test]
     fn burst_loss_matches_rate_and_burst_length() {
         let (share, mean_run) = losses(LossModel::Burst {

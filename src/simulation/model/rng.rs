@@ -111,8 +111,8 @@ impl SimRng {
     }
 }
 
-/// The packet RNGs for one node and protocol. Each kind of decision has its own so that they don't
-/// influence each other.
+/// The packet RNGs for one node and protocol. Each kind of decision has its own RNG so that the
+/// decisions don't influence each other.
 #[derive(Debug)]
 pub(crate) struct PacketRngs {
     pub(crate) duplicate: SimRng,

@@ -2,8 +2,8 @@
 //!
 //! Connections live in a [`TcpTable`], with one [`TcpFlow`] per direction. Segments arrive reliably
 //! and in order, so retransmitting a lost segment also delays everything behind it. While a path is
-//! cut, segments queue up and the sender backs off. Once it is restored, they are resent at the
-//! sender's next retransmission timeout.
+//! cut, segments queue up and the sender backs off. Once the path is restored, the segments are
+//! resent at the sender's next retransmission timeout.
 //!
 //! Each simulator builds its own interface on top: handshakes and frames in the engine, and sockets
 //! in the testbed.
@@ -136,7 +136,7 @@ pub(crate) struct SegmentInfo {
 /// When to retransmit stalled segments.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum RetransmitMode {
-    /// At the sender's next retransmission timeout, which has been backing off during the stall.
+    /// At the sender's next retransmission timeout. The timeout has been growing during the stall.
     AfterBackoff,
     Immediately,
 }
@@ -165,8 +165,8 @@ impl<S> TcpFlow<S> {
 
     /// Sends a segment and records it in the transcript.
     ///
-    /// Returns the segment with its arrival time, or queues it and returns `None` if it can't get
-    /// through yet.
+    /// Returns the segment with its arrival time. If the segment can't get through yet, queues it
+    /// and returns `None`.
     pub(crate) fn transmit<Arrival>(
         &mut self,
         now: Timestamp,

@@ -57,14 +57,15 @@ invariants! {
     /// Before declaring a suspect dead, a node pings it three times, one probe timeout apart.
     ///
     /// A single ping is enough if the node had more than eight suspects. The suspicion must also
-    /// have lasted between its minimum and maximum duration, though it may end early if the
+    /// last at least its minimum duration and at most its maximum. It may only end earlier if the
     /// suspect's host refused a connection.
     DeathsFollowFinalCheck = deaths_follow_final_check,
-    /// The local health score stays within bounds and multiplies the probe interval by `score + 1`.
-    /// Out-of-turn probes following a probe burst are exempt.
+    /// The local health score stays within bounds, and the probe interval is multiplied by
+    /// `score + 1`. Out-of-turn probes following a probe burst are exempt.
     LocalHealthScalesProbeInterval = local_health_scales_probe_interval,
-    /// Only live members are probed, and they take turns. None is probed repeatedly while others
-    /// wait (except after a probe burst), and none goes more than two rounds without a probe.
+    /// Only live members are probed, and they take turns. No member is probed repeatedly while
+    /// others wait, except after a probe burst. No member goes more than two rounds without a
+    /// probe.
     MembersAreProbedRoundRobin = members_are_probed_round_robin,
     /// Replaying the events a node reported to its application reproduces its view.
     EventsMatchView = events_match_view,
@@ -97,8 +98,8 @@ invariants! {
     NewGenerationReplacesOld = new_generation_replaces_old,
     /// No updates are left waiting to be gossiped.
     GossipQueueEmpties = gossip_queue_empties,
-    /// The local health score returns to 0, or to at most 2 if acks take longer than the probe
-    /// timeout.
+    /// The local health score returns to 0. If acks take longer than the probe timeout, a score of
+    /// up to 2 is allowed.
     LocalHealthRecovers = local_health_recovers,
     /// Each running node's latest metadata has reached every node in its cluster.
     MetadataConverges = metadata_converges,

@@ -118,8 +118,8 @@ fn fault_spans(transcript: &Transcript, meta: &HtmlReportMeta<'_>) -> Vec<Value>
         .collect()
 }
 
-/// Returns the event list and its untruncated length. If it is too long, the oldest view changes
-/// and log lines are dropped.
+/// Returns the event list and its untruncated length. If the list is too long, the oldest view
+/// changes and log lines are dropped.
 fn lines(
     transcript: &Transcript,
     meta: &HtmlReportMeta<'_>,

@@ -14,8 +14,9 @@ use crate::scenario::{PlannedFault, ScenarioCase};
 use crate::transcript::{ObservedChange, ProcessState, Transcript, TranscriptEntry};
 use phalanx_gossip::member::{Generation, MemberState, MemberVersion};
 
-/// How long after it ends a fault can still be blamed for a suspicion. A disrupted probe only fails
-/// at the end of its interval, which local health can stretch ninefold.
+/// How long a fault can still be blamed for a suspicion after the fault has ended. A disrupted
+/// probe only fails at the end of the probe interval, and local health can make that interval up to
+/// nine times longer.
 const AFTERMATH: Duration = Duration::from_secs(10);
 
 /// An observer and the member it observes.
@@ -32,14 +33,14 @@ pub struct FaultImpact {
     pub lasted_ms: Option<u64>,
     /// How many times the fault occurred. Repetitions are only merged if they all went unnoticed.
     pub times: usize,
-    /// How long after the fault began a member was first suspected.
+    /// The time from the start of the fault until a member was first suspected.
     pub suspected_after_ms: Option<u64>,
-    /// How long after the fault began a member was first declared dead.
+    /// The time from the start of the fault until a member was first declared dead.
     pub first_death_after_ms: Option<u64>,
-    /// How long after the fault began every node had marked all the members it lost as dead or
-    /// left.
+    /// The time from the start of the fault until every node had marked all of its lost members as
+    /// dead or left.
     pub known_to_all_after_ms: Option<u64>,
-    /// How long after the fault ended the affected nodes saw each other as alive again.
+    /// The time from the end of the fault until the affected nodes saw each other as alive again.
     pub recovered_after_ms: Option<u64>,
 }
 
@@ -120,14 +121,15 @@ fn millis(time: Duration) -> u64 {
 
 /// Measures each fault's impact, returning the results ordered by start time.
 ///
-/// `elapsed` is how far the run got, which is less than the scenario's duration if it failed.
+/// `elapsed` is how far the run got, which is less than the scenario's duration if the run failed.
 #[must_use]
 pub fn fault_impacts(
     case: &ScenarioCase,
     transcript: &Transcript,
     elapsed: Duration,
 ) -> Vec<FaultImpact> {
-    // Ignore anything past the scenario's duration, when faults are healed for the liveness checks.
+    // Ignore anything after the scenario's duration. At that point, faults are healed for the
+    // liveness checks.
     let end = elapsed.min(case.scenario.duration.0);
     let faults = case.plan.planned_faults.iter();
     let mut faults: Vec<_> = faults.filter(|fault| fault.from <= end).collect();
@@ -185,8 +187,8 @@ fn merge_unnoticed_repetitions(trackers: Vec<Tracker<'_>>) -> Vec<FaultImpact> {
     merged.into_iter().map(|(_, impact)| impact).collect()
 }
 
-/// The start or end of a fault. Both bounds are inclusive, so a start is applied before any
-/// transcript entries with the same timestamp, and an end after them.
+/// The start or end of a fault. Both bounds are inclusive: a start is applied before any transcript
+/// entries with the same timestamp, and an end is applied after them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Edge {
     Start,
@@ -221,7 +223,7 @@ struct Tracker<'a> {
     phase: Phase,
     /// Separated pairs whose observer hasn't noticed the loss yet.
     unaware: BTreeSet<Pair>,
-    /// Pairs whose observer doesn't see the member as alive because of this fault.
+    /// Pairs in which this fault has caused the observer to stop seeing the member as alive.
     unrecovered: BTreeSet<Pair>,
     impact: FaultImpact,
 }
@@ -435,8 +437,8 @@ impl<'a> Replay<'a> {
                 && !self.is_separated(observer, subject)
         });
         if reachable.is_empty() {
-            // If another fault blocks recovery entirely, count the time spent waiting for it to
-            // end.
+            // If another fault blocks recovery entirely, count the time spent waiting for that
+            // fault to end.
             self.pairs(|observer, subject| {
                 is_wrong(observer, subject) && is_blamed(observer, subject)
             })

@@ -52,8 +52,8 @@ pub struct HtmlReportMeta<'a> {
     pub views: Vec<String>,
     /// Where the initially visible time range ends.
     ///
-    /// If `None`, the page opens on the seconds around the failure, or on the whole run if it
-    /// succeeded.
+    /// If `None`, the page opens on the seconds around the failure. For a successful run, it opens
+    /// on the whole run.
     pub shown_until: Option<Duration>,
 }
 

@@ -51,7 +51,7 @@ impl ChartSeries {
             },
             convergence: Vec::new(),
         };
-        // When the first change since the last sample happened.
+        // The time of the first change that hasn't been sampled yet.
         let mut changed_at = Some(0);
         for entry in transcript.entries() {
             let at = micros(transcript.elapsed(entry.at()));

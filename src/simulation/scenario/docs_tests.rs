@@ -41,8 +41,8 @@ fn schema_and_docs_match_scenario_types() {
     }
 }
 
-/// A type that shares more rows than this with an earlier type refers to it instead of repeating
-/// them.
+/// If a type shares more than this many rows with an earlier type, its table refers to the earlier
+/// type instead of repeating the rows.
 const EQUAL_ROWS_MAX: usize = 5;
 
 /// Generates the reference, with a section for the top level followed by one per type.

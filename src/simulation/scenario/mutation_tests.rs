@@ -27,7 +27,7 @@ use crate::{ClockChange, ClockSelection};
 
 /// How many seeds to try before concluding that a scenario misses its bug.
 const SEEDS: u64 = 20;
-/// Seeds to try first, which saves time for scenarios that only catch their bug with a few seeds.
+/// Seeds to try first. This saves time for scenarios in which only a few seeds catch the bug.
 const FIRST_SEEDS: [(&str, u64); 2] = [("firewall-rejects", 11), ("uniform-loss-10pct", 7)];
 
 #[derive(Clone, Copy, Debug)]
@@ -383,8 +383,8 @@ fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../../simulations")
 }
 
-/// Describes the scenarios in `directory` with the given cost that miss their bug or fail without
-/// it.
+/// Describes each scenario that misses its bug or fails without the bug. Only scenarios in
+/// `directory` with the given cost are checked.
 fn mutation_errors(directory: &str, cost: ScenarioCost) -> Vec<String> {
     let prefix = format!("{directory}/");
     rows()

@@ -1,8 +1,9 @@
 //! Simulated IP addressing, routing and DNS.
 //!
 //! Addresses with the same first byte belong to the same network, and nothing is routed between
-//! networks. A host sends from its first address in the target's network. If it has no address
-//! there, the packet takes the default route, leaving from the host's last address, and is lost.
+//! networks. A host sends from its first address in the target's network. If the host has no
+//! address in that network, the packet is sent from the host's last address over the default route,
+//! and is lost.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -17,8 +18,8 @@ const WILDCARD: &str = "*";
 pub(super) struct AddressTable {
     /// Each host's current addresses, in ascending order.
     hosts: Vec<Vec<IpAddr>>,
-    /// Addresses that a router forwards to a host, and whether the host can reach itself that way
-    /// (hairpin NAT).
+    /// Addresses that a router forwards to a host, and whether the host can reach itself through
+    /// the forwarded address (hairpin NAT).
     forwards: BTreeMap<IpAddr, (NodeId, bool)>,
     /// Hosts that have lost the route to their first network. They keep their addresses and can
     /// still receive datagrams.
@@ -117,8 +118,8 @@ impl super::Testbed {
         net.record_host_event(node, &format!("loses the address {ip}"));
     }
 
-    /// Removes a host's route to its first network, which stalls its connections. If the host is on
-    /// a second network, it keeps the default route there.
+    /// Removes a host's route to its first network, which stalls its connections. If the host is
+    /// also on a second network, it keeps its default route on that network.
     pub(crate) fn remove_route(&self, id: &str) {
         let node = self.host(id);
         let mut net = self.network.lock();

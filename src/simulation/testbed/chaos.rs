@@ -174,8 +174,8 @@ impl Chaos {
     ///
     /// `program` is called with a member's id and node builder each time that member starts or
     /// restarts. The future it returns runs in the member's process, and should start the node,
-    /// move any long-running work to `tokio::spawn`, and return a handle for the test to use. Once
-    /// every member has returned its first handle, faults begin at the next whole second.
+    /// move any long-running work to `tokio::spawn`, and return a handle for the test to use.
+    /// Faults begin at the first whole second after every member has returned its first handle.
     ///
     /// A graceful restart calls [`Node::leave`](phalanx_node::Node::leave) with a 5 s timeout and
     /// then terminates the process. The program's tasks keep running in the meantime, so their
@@ -187,9 +187,9 @@ impl Chaos {
     ///
     /// # Errors
     ///
-    /// Returns an error if the testbed already has other members, if the settings leave no room for
-    /// any fault, or if the input to [`Chaos::replay`] is invalid or contains a fault that never
-    /// ends. If `program` returns an error, the run fails immediately.
+    /// Returns an error if the testbed already has other members, or if the settings leave no room
+    /// for any fault. Input to [`Chaos::replay`] also causes an error if it is invalid or contains
+    /// a fault that never ends. If `program` returns an error, the run fails immediately.
     pub async fn run<T, F>(
         self,
         program: impl Fn(String, NodeBuilder) -> F,
@@ -217,8 +217,8 @@ impl Chaos {
     ///
     /// `shutdown` plays the role of your program's SIGTERM handler and should finish by calling
     /// `leave`. It runs in the member's process as soon as the program's handle is available, and
-    /// the process exits when it returns. As with `run`, the process is killed if it is still
-    /// shutting down when the member is due to start again.
+    /// the process exits when `shutdown` returns. As with `run`, the process is killed if it is
+    /// still shutting down when the member is due to start again.
     ///
     /// # Errors
     ///
@@ -269,8 +269,8 @@ impl Chaos {
                     Ok(handle) => return handle,
                     Err(error) => format!("the program returned an error: {error}"),
                 };
-                // Don't panic here: every error would share one location, and shrinking couldn't
-                // tell them apart.
+                // Don't panic here: every error would have the same panic location, and shrinking
+                // couldn't tell them apart.
                 let run = FirstFailure::current().expect("processes only exist during a run");
                 run.record(Failure::new(error));
                 pending().await

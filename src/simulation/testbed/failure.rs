@@ -1,9 +1,9 @@
 //! Captures the first failure in a run, including panics in background tasks.
 //!
 //! Tokio and the node both catch panics in tasks and handlers, so a panic hook is the only way to
-//! see them all. The hook is global, but it reports each panic only to the run that owns the
-//! panicking thread, and it chains to the previous hook. If the program replaces the hook, the next
-//! run reinstalls it.
+//! see them all. The hook is global, but each panic is only reported to the run that owns the
+//! panicking thread. The previously installed hook is still called. If the program replaces the
+//! hook, the next run reinstalls it.
 
 use std::any::Any;
 use std::cell::RefCell;

@@ -55,7 +55,8 @@ fn is_recorded(metadata: &Metadata<'_>) -> bool {
 
 impl Subscriber for RunSubscriber {
     fn register_callsite(&self, metadata: &'static Metadata<'static>) -> Interest {
-        // Even with `never`, tracing calls `enabled` if the outer subscriber is interested.
+        // Even if we return `never`, tracing still calls `enabled` when the outer subscriber is
+        // interested.
         if metadata.is_span() || is_recorded(metadata) {
             Interest::sometimes()
         } else {

@@ -164,9 +164,9 @@ impl Testbed {
     /// A panic in the program fails the run, but a returned error is only visible through the
     /// handle. Either await the handle or have the program panic on errors.
     ///
-    /// A node belongs to whichever process starts it, so the member's node must be started this way
-    /// too. Each process costs some CPU time, so programs that don't need their own are better run
-    /// directly in the test.
+    /// A node belongs to whichever process starts it, so the member's node must be started through
+    /// this method too. Each process costs some CPU time. If a program doesn't need its own
+    /// process, it is better to run it directly in the test.
     ///
     /// # Examples
     ///

@@ -219,8 +219,8 @@ impl SimNet {
         host == Some(listener) && self.addresses.has_route(listener)
     }
 
-    /// Picks the address to bind. Port 0 selects a free port, and an IP that the host doesn't own
-    /// is replaced with its initial address.
+    /// Picks the address to bind. Port 0 selects a free port, and if the host doesn't own the IP,
+    /// the host's initial address is used instead.
     fn open_port(&mut self, node: NodeId, mut addr: SocketAddr) -> SocketAddr {
         if !addr.ip().is_unspecified() && !self.addresses.ips(node).contains(&addr.ip()) {
             addr.set_ip(self.addr(node).ip());
@@ -236,13 +236,14 @@ impl SimNet {
 
 // Time and faults.
 impl SimNet {
-    /// Returns the current time in whole milliseconds, on which all runtimes agree.
+    /// Returns the current time in whole milliseconds, which is the precision to which all runtimes
+    /// agree.
     pub(super) fn now(&self) -> Timestamp {
         let elapsed = self.started.elapsed().as_millis();
         START + Duration::from_millis(u64::try_from(elapsed).unwrap_or(u64::MAX))
     }
 
-    /// Delivers all packets that are due and returns when the next one will be.
+    /// Delivers all packets that are due and returns when the next packet is due.
     pub(super) fn deliver(&mut self) -> Option<Instant> {
         let now = self.now();
         while let Some(entry) = self

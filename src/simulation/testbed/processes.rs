@@ -2,7 +2,7 @@
 //!
 //! Tokio can only stop a runtime as a whole, so each process gets its own. The runtimes take turns,
 //! each advancing by one millisecond. Their clocks can differ by a fraction of a millisecond
-//! because tokio timers fire at whole milliseconds from the start of their runtime.
+//! because each runtime fires its timers at whole milliseconds, counted from its own start.
 //!
 //! Tokio doesn't expose when a runtime's next timer is due, so idle processes need turns too. Timer
 //! slack makes those turns less frequent. When a task is woken from outside, by a packet for

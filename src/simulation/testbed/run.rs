@@ -52,10 +52,10 @@ const VIRTUAL_CLOCK_LEAD: Duration = Duration::from_secs(7 * 86_400);
 ///
 /// Panics if called from within a tokio runtime, if `seeds` is empty, or if a run fails.
 ///
-/// A run fails when the test returns an error or reaches its [time limit](Testbed::set_time_limit),
-/// or when any task, handler or blocking work panics, even if the program catches the panic. Tasks
-/// that are still running when the test returns are cancelled, so be sure to await any that make
-/// assertions.
+/// A run fails when the test returns an error or reaches its [time limit](Testbed::set_time_limit).
+/// It also fails when any task, handler or blocking work panics, even if the program catches the
+/// panic. Tasks that are still running when the test returns are cancelled, so be sure to await any
+/// that make assertions.
 ///
 /// The panic message includes the faults, each member's view, the path to an HTML report and a
 /// command that reproduces the run. For chaos tests, the faults are first shrunk until none can be
@@ -185,8 +185,8 @@ fn run(
         advance(VIRTUAL_CLOCK_LEAD).await;
         Testbed::new(seed, processes, faults)
     });
-    // With only one subscriber registered, tracing lets any thread disable a callsite for all
-    // threads.
+    // Register a second subscriber. If there is only one, tracing lets any thread disable a
+    // callsite for all threads.
     let _second_subscriber = Dispatch::new(NoSubscriber::new());
     let subscriber = Arc::new(RunSubscriber::new(testbed.network.clone(), is_quiet));
     let _logs = tracing::subscriber::set_default(Arc::clone(&subscriber));

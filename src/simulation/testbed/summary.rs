@@ -15,7 +15,7 @@ use crate::transcript::{Transcript, TranscriptEntry};
 const FAULTS_SHOWN: usize = 30;
 /// The maximum number of log lines in a failure message.
 const LOG_LINES_SHOWN: usize = 5;
-/// How far past the last change the report's initial view extends. A hung run sits idle for
+/// How much time the report initially shows after the last change. A hung run sits idle for
 /// minutes, which would otherwise squeeze all the activity into a few pixels.
 const IDLE_TIME_SHOWN: Duration = Duration::from_secs(30);
 

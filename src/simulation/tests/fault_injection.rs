@@ -230,7 +230,7 @@ pub(crate) fn drop_ping_reqs(
 }
 
 /// Keeps members from learning that they've been suspected or declared dead, so they can't refute
-/// it.
+/// the accusation.
 pub(crate) fn hide_accusations(
     world: &mut SimWorld,
     node: NodeId,
@@ -366,7 +366,7 @@ pub(crate) fn drop_tcp_probes(
     (request_of(&output) != Some(&Request::Ping)).then_some(output)
 }
 
-/// Allows only one dial per contact point, and none to members that have been lost.
+/// Allows only one dial per contact point, and no dials to members that have been lost.
 pub(crate) fn disable_redial(
     world: &mut SimWorld,
     node: NodeId,

@@ -105,8 +105,8 @@ fn median_time(count: u64, run: impl Fn(u64) -> Duration) -> Duration {
 
 /// Returns how much slack to allow when checking the [`median_time`] to detect a silent host.
 ///
-/// None is needed if all `count` seeds run, but with fewer seeds the probe phase doesn't average
-/// out.
+/// No slack is needed if all `count` seeds run. With fewer seeds, the fault's position within the
+/// probe round doesn't average out.
 fn detection_tolerance(count: u64) -> Duration {
     let is_complete = seeds(1..=count).len() as u64 >= count;
     if is_complete { Duration::ZERO } else { secs(3) }

@@ -89,8 +89,8 @@ pub enum TranscriptDetail {
     /// Records faults, node starts and stops, refusals and violations, which amount to a few lines
     /// per node.
     Events,
-    /// Also records every view change. Each takes 64 bytes, and their number grows quadratically
-    /// with the cluster size.
+    /// Also records every view change. Each change takes 64 bytes, and the number of changes grows
+    /// quadratically with the cluster size.
     #[default]
     Views,
     /// Also records every packet.
@@ -120,7 +120,8 @@ pub struct ObservedChange {
 /// Why a member's state changed in a view.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ChangeCause {
-    /// The member was accused by the given node, or by one outside the simulation if `None`.
+    /// The member was accused by the given node. `None` means that the accuser is outside the
+    /// simulation.
     Accused(Option<NodeId>),
     /// Another node declared the member dead.
     DeclaredDead(Option<NodeId>),

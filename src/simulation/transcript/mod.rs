@@ -5,8 +5,8 @@
 //!
 //! Each transcript also has a trace hash, which is the same for identical runs. The hash covers
 //! entries whether or not they are kept, as well as the time, recipient, kind and length of every
-//! delivered packet. It excludes log lines, and also payloads, since some key types produce
-//! randomised signatures.
+//! delivered packet. It doesn't cover log lines. Payloads are left out too, since some key types
+//! produce randomised signatures.
 
 mod entry;
 mod hash;
@@ -72,8 +72,8 @@ impl Transcript {
 
     /// Adds an event that doesn't affect any view.
     ///
-    /// `about` is the node that the event refers to, if any, since the transcript may know it by a
-    /// different name.
+    /// `about` is the node that the event refers to, if any. It is needed because the transcript
+    /// may know that node by a different name.
     pub(super) fn record_event(
         &mut self,
         at: Timestamp,

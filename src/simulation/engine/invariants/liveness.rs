@@ -41,8 +41,8 @@ pub(crate) fn compatible_groups(hosts: &HostTable) -> Vec<Vec<NodeId>> {
     groups
 }
 
-/// Checks whether the network has recovered, returning the first failure and the offending node if
-/// not.
+/// Checks whether the network has recovered. If it hasn't, returns the first failure and the
+/// offending node.
 pub(crate) fn check(
     hosts: &HostTable,
     views: &ObservedViews,
@@ -88,8 +88,8 @@ fn check_view(
     gossip_queue_empties(swim.queue().len())
 }
 
-/// Checks that views haven't changed since they converged. `before` is the change count at that
-/// point.
+/// Checks that views haven't changed since they converged. `before` is the number of view changes
+/// at the time of convergence.
 pub(crate) fn views_stay_stable(
     transcript: &Transcript,
     before: u64,

@@ -1,7 +1,8 @@
 //! Checks the invariants that must hold in every run.
 //!
 //! Each [`Invariant`](crate::Invariant) is checked by a function of the same name, and the
-//! [`InvariantChecker`] stops the run at the first [`InvariantViolation`](crate::InvariantViolation).
+//! [`InvariantChecker`] stops the run at the first
+//! [`InvariantViolation`](crate::InvariantViolation).
 //! To stay fast, most checks only examine the latest change, while whole views are audited one node
 //! at a time. Mutation tests confirm that each invariant detects a known bug.
 //!
@@ -18,11 +19,11 @@
 //!
 //! * The admission tests check that member ids are unique, since admission refuses a second node
 //!   with the same id while the first still responds.
-//! * Determinism and independence from wall clocks are checked by comparing two runs of one seed,
-//!   in the latter case with different wall clocks (`tests`).
-//! * Accuracy and endurance on two-hop paths depend on the faults, so scenarios check them:
-//!   `no_false_positives` in `links/wan-two-zones`, and `never` in
-//!   `links/one-way-pair-with-relays`, which fails if no relay is asked.
+//! * Determinism and independence from wall clocks are checked by comparing two runs of one seed
+//!   (`tests`). For the second property, the two runs use different wall clocks.
+//! * Scenarios check the two properties that depend on the faults. Accuracy is checked by
+//!   `no_false_positives` in `links/wan-two-zones`. Endurance on two-hop paths is checked by
+//!   `never` in `links/one-way-pair-with-relays`, which fails if no relay is asked.
 
 mod checker;
 mod datagrams;

@@ -38,8 +38,8 @@ const SECOND: Duration = Duration::from_secs(1);
 /// Drives a run, returning the first violation as an error.
 type FaultWorkload = fn(&mut Network) -> Result<(), InvariantViolation>;
 
-/// Puts seven nodes through loss, a crash and restart, a pause, a temporary partition, a leave, and
-/// another restart and crash.
+/// Puts seven nodes through a series of faults: packet loss, a crash and restart, a pause, a
+/// temporary partition, a leave, and finally another restart and crash.
 fn mixed_faults(network: &mut Network) -> Result<(), InvariantViolation> {
     let nodes = add_nodes(network, 7, |_| {});
     network.start_all();
@@ -566,7 +566,8 @@ fn declare_suspects_dead(
     declare_dead_too(world, node, output, Some(own))
 }
 
-/// Follows each suspicion with a death, attributed to `killer` or else to the accuser.
+/// Follows each suspicion with a death. The death is attributed to `killer` if given, and otherwise
+/// to the accuser.
 fn declare_dead_too(
     world: &mut SimWorld,
     node: NodeId,

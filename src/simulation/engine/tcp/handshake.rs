@@ -130,8 +130,8 @@ impl TcpStack {
         let Err(refusal) = result else {
             return self.open_end(net, end);
         };
-        // The dialer's end is already open, so send the frame that its driver would turn the alert
-        // into.
+        // The dialer's end is already open. Instead of an alert, send the frame that the dialer's
+        // driver would turn the alert into.
         self.send_refusal(net, end, code_seen_by_peer(&refusal));
         self.close_end(net, end);
         Some(TcpEvent::Refused(FailedHandshake {

@@ -13,8 +13,8 @@
 //!
 //! If a sender's segments go unacknowledged for too long, its endpoint is *abandoned*: the node is
 //! told that the connection was lost and stops sending on it. Endpoints are also abandoned when
-//! their host vanishes. The peer is left half open until it sends something, at which point it gets
-//! a reset if the host is reachable.
+//! their host vanishes. The peer's end stays half open until the peer sends something. The peer
+//! then gets a reset, provided that the abandoned endpoint's host is reachable.
 //!
 //! [`TcpStack`] owns the [`TcpConnections`] table. It sends segments through a [`NetContext`] and
 //! returns a [`TcpEvent`] whenever a process needs to be notified.
@@ -120,8 +120,8 @@ impl TcpStack {
         }
     }
 
-    /// Closes a terminated process's connections. Those with `unread` data are reset, as the kernel
-    /// would (RFC 2525, section 2.17).
+    /// Closes a terminated process's connections. Connections with `unread` data are reset, as they
+    /// would be by the kernel (RFC 2525, section 2.17).
     pub(crate) fn close_all(
         &mut self,
         net: &mut NetContext<'_>,
@@ -262,8 +262,8 @@ impl TcpStack {
         is_opening.then_some((dialer.node, NodeInput::Segment(end, timed_out)))
     }
 
-    /// Times out the sender if its segments to `to` have gone unacknowledged since `since`,
-    /// returning the input for its process.
+    /// Times out the sender if its segments to `to` have gone unacknowledged since `since`. Returns
+    /// the input for the sender's process.
     ///
     /// A dial in progress is exempt because it has its own timeout.
     pub(crate) fn stream_timeout(
@@ -291,8 +291,8 @@ impl TcpStack {
     /// Resumes connections whose path has been restored.
     ///
     /// With [`RetransmitMode::Immediately`], queued segments are sent right away. Otherwise they
-    /// wait for the sender's next retransmission timeout, which is at most as long as the stall so
-    /// far.
+    /// wait for the sender's next retransmission timeout. That wait is never longer than the stall
+    /// has already lasted.
     pub(crate) fn resume(&mut self, net: &mut NetContext<'_>, resume: RetransmitMode) {
         for to in self.connections.unacknowledged() {
             if let Some((from, recipient)) = self.connections.nodes(to)
@@ -393,8 +393,8 @@ impl TcpStack {
         }
     }
 
-    /// Releases a closing endpoint's link id and returns the event for its process, unless the
-    /// state machine already knows.
+    /// Releases a closing endpoint's link id. Returns the event for its process, unless the state
+    /// machine already knows that the connection has closed.
     fn termination_event(&mut self, end: TcpEndpointId, change: LinkChange) -> Option<TcpEvent> {
         let phase = self.connections.end(end)?.state;
         let link = self.connections.remove_link_id(end)?;

@@ -101,11 +101,11 @@ impl RunPlan {
 
     /// Picks a duration long enough to recover from the last fault and check every expectation.
     ///
-    /// This is for scenarios that don't set a duration, which must have been validated with
+    /// This is for scenarios that don't set a duration. The scenario must have been validated with
     /// [`Scenario::UNLIMITED`].
     pub(crate) fn default_duration(scenario: &Scenario, node_table: &NodeTable) -> Duration {
-        // Use the same duration for all seeds. Their timing varies by far less than the recovery
-        // time, except with chaos, whose end is known anyway.
+        // Use the same duration for all seeds. Fault timing varies between seeds by far less than
+        // the recovery time. Chaos is the exception, but its end time is known anyway.
         let plan = Self::new(scenario, node_table, 1);
         let chaos_ends = scenario
             .timeline
@@ -250,8 +250,8 @@ impl RunPlan {
     }
 }
 
-/// Splits an entry's occurrence at `at` into individual faults, since chaos and rolling restarts
-/// produce several.
+/// Splits one occurrence of an entry, at time `at`, into individual faults. Chaos and rolling
+/// restarts produce several faults per occurrence.
 fn split_entry(
     entry: &TimelineEntry,
     at: Duration,

@@ -57,7 +57,7 @@ impl PlannedFault {
             _ => Scope::Disturbed(nodes()),
         };
         let text = match (&scope, spec) {
-            // These are clearer by name than as a list of the links they cut.
+            // These faults are clearer when described by name than as a list of the links they cut.
             (_, FaultSpec::Isolate(_) | FaultSpec::MajoritiesRing(_)) => span.text.clone(),
             (Scope::Links(rules), _) => describe_rules(rules, &span.nodes),
             _ => span.text.clone(),

@@ -6,8 +6,8 @@ use super::evaluate::{ExpectationEvaluator, RunOutcome};
 use super::sim_runner::SimRunner;
 use crate::scenario::{ScenarioCase, ScenarioFailure};
 
-/// Returns how often expectations are checked, in virtual time, which also limits the precision of
-/// `within`.
+/// Returns how often expectations are checked, in virtual time. This interval also limits the
+/// precision of `within`.
 ///
 /// Checking is quadratic in the number of nodes, so large clusters are checked less often.
 const fn check_interval(nodes: usize) -> Duration {

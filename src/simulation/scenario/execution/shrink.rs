@@ -33,7 +33,7 @@ const RUNS_MAX: usize = 400;
 /// Searches for a smaller scenario that fails the same way.
 ///
 /// `run` is called to run each candidate from the start, and can return `None` to stop the search
-/// early. Returns `None` if the original failure can't be reproduced.
+/// early. `shrink` itself returns `None` if the original failure can't be reproduced.
 pub fn shrink(
     case: &ScenarioCase,
     failure: &ScenarioFailure,
@@ -137,7 +137,8 @@ fn resolve_randomness(case: &ScenarioCase) -> Scenario {
     scenario
 }
 
-/// Removes every expectation except the one that failed, and returns its new name.
+/// Removes every expectation except the one that failed, and returns the remaining expectation's
+/// new name.
 fn keep_failed_expectation(expect: &mut Expectations, rule: &str) -> String {
     let index = |list: &str| {
         let rest = rule.strip_prefix(&format!("expect.{list}["))?;

@@ -68,7 +68,8 @@ fn failed_broadcasts_are_counted_and_logged() {
     });
 }
 
-/// The flood fills the handler's queue, the subject's half of the window and the sender's backlog.
+/// The flood fills the handler's queue, the half of the window that one subject may use, and the
+/// sender's backlog.
 #[test]
 fn slow_handler_delays_no_other_subject() {
     const LONGEST: usize = 4 << 20;

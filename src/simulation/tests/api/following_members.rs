@@ -91,7 +91,7 @@ fn metadata_change_causes_one_event() {
                 names.push(event.name());
             }
         }
-        // `MemberUpdated` comes from the drain.
+        // The `MemberUpdated` event is caused by the drain.
         let expected = [
             "MetadataChanged",
             "MetadataChanged",

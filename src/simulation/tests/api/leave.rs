@@ -143,7 +143,7 @@ fn leave_delivers_broadcasts_that_wait_for_credit() {
     });
 }
 
-/// The peer stays paused for longer than the leave waits for it to confirm.
+/// The peer stays paused for longer than the leaving node would wait for its confirmation.
 #[test]
 fn leave_waits_for_calls_that_are_dialing() {
     for_each_setup(async |network, setup| {
@@ -280,7 +280,8 @@ fn live_member_refuses_nothing_beside_silent_one() {
     }
 }
 
-/// Dialing for the request takes longer than a leave would wait for a nearby member.
+/// Dialing the distant member for the request takes longer than a leaving node would wait for a
+/// nearby member.
 #[test]
 fn leaving_node_serves_distant_member() {
     for_each_seed(seeds(1..=5), async |network| {
@@ -293,7 +294,7 @@ fn leaving_node_serves_distant_member() {
     });
 }
 
-/// Having just published the first change, the node holds back the second.
+/// The node holds back the second metadata change because it has only just published the first.
 #[test]
 fn last_metadata_arrives_before_leave() {
     for_each_setup(async |network, setup| {

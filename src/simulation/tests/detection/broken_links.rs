@@ -128,8 +128,8 @@ fn broken_link_between_three_sites_kills_nobody() {
     }
 }
 
-/// The restarted node can never reach the other site directly, and most candidate relays are on its
-/// own side.
+/// The restarted node can never reach the other site directly, and most candidate relays are in the
+/// node's own site.
 #[test]
 fn restart_behind_broken_link_kills_nobody() {
     let scenario = "
@@ -171,9 +171,9 @@ timeline:
   - {at: 13s, cut: {a: n1..n2, b: n4..n10}}
 expect: {always: [{never: {who: all, as: dead}}]}
 ";
-    // These seeds fail if the final check picks one of those stale relays over a responsive member.
-    // About 1 in 100 other seeds fails regardless, since only one member can still reach both
-    // sides.
+    // These seeds fail if the final check picks one of the stale relays over a responsive member.
+    // Even with the right choice, about 1 in 100 other seeds fails, since only one member can still
+    // reach both sides.
     assert_passes(scenario, seeds([24, 44, 67, 141, 172]));
 }
 

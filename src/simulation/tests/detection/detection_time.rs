@@ -110,8 +110,8 @@ fn small_cluster_detects_kill_after_stall_at_once() {
     }
 }
 
-/// If a member sent anything during the stall, the kernel resets its only connection instead of
-/// closing it cleanly.
+/// If a member sent anything to the process during the stall, the kernel resets that member's only
+/// connection instead of closing it cleanly.
 #[test]
 fn few_members_detect_kill_after_stall_late() {
     assert_few_members_detect_kill_late(12);
@@ -236,7 +236,7 @@ fn partition_gets_short_final_checks() {
         left.iter()
             .all(|node| network.live_members_seen_by(*node) == 20)
     );
-    // A full check would send two ping-reqs per pair.
+    // A full final check would send two ping-reqs per pair.
     let sent = ping_reqs(&network) - before;
     assert!(sent < 20 * 20, "{sent}");
 }

@@ -1,5 +1,5 @@
-//! Tests that a node waking from a possible suspension only passes on members that it has heard
-//! from since.
+//! Tests a node that wakes from a possible suspension. It must only tell other nodes about members
+//! that it has heard from since waking.
 
 use std::path::Path;
 

@@ -18,7 +18,7 @@ type TestResult<T> = Result<T, Box<dyn Error + Send + Sync>>;
 
 /// How long the cluster may take to recover once DNS and the interfaces are back to normal.
 const RECOVERY_TIMEOUT: Duration = secs(15);
-/// Long enough to outlast the minute that a node distrusts a DNS answer for.
+/// A node distrusts a DNS answer for a minute, and this fault lasts longer than that.
 const LONG_FAULT: Duration = secs(75);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 const PRIVATE: [&str; 2] = ["10.0.0.1", "10.0.0.2"];

@@ -78,7 +78,7 @@ fn node_stays_ready_once_minimum_member_count_was_reached() {
 /// as the previous one is ready.
 ///
 /// No node ever accepts both modes. If a node's contact points can tell it about the other members,
-/// it must know them all before reporting ready.
+/// the node must know all of those members before reporting ready.
 #[test]
 fn rolling_update_enables_and_disables_tls() {
     let all = |_: u32, count: u32| (0..count).collect();

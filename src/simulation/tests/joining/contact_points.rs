@@ -174,8 +174,8 @@ fn silent_contact_points_delay_no_retry() {
         let (mut network, nodes) = with_stale_contact_points(seed);
         network.start(nodes[3]);
         network.run_for(secs(5)).unwrap();
-        // The early node isn't one of this node's contact points, so only its own retry can connect
-        // them.
+        // The node that started earlier isn't one of this node's contact points, so the two can
+        // only connect when the earlier node retries.
         start_and_wait(&mut network, &nodes[..1], 2, secs(2));
     }
 }

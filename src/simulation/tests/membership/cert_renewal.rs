@@ -283,7 +283,7 @@ fn old_ca_stays_trusted_while_members_still_use_it() {
     }
 }
 
-/// Whoever stole the CA is a member, and reports every new certificate as untrusted.
+/// The attacker who stole the CA key is a member, and reports every new certificate as untrusted.
 #[test]
 fn dropping_leaked_ca_keeps_healthy_nodes_connected() {
     let [old, new] = [TestCa::new(1), TestCa::new(2)];
@@ -324,7 +324,7 @@ fn postponed_certificate_switch_completes_once_peers_renew() {
     }
 }
 
-/// Pausing the node makes the poll's deadline expire while it is still leaving.
+/// Pausing the node makes the poll's deadline expire while the node is still leaving.
 #[test]
 fn leave_during_certificate_poll_does_not_spin() {
     let authority = TestCa::new(1);

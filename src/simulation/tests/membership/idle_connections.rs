@@ -18,8 +18,8 @@ const ABOVE_MONITORED: u32 = MONITORED as u32 + 6;
 const MONITORED: usize = 64;
 /// The maximum number of connections on an idle node.
 const IDLE_MAX: usize = 70;
-/// How long it takes nodes to open their idle connections, and a contact point to close its
-/// surplus.
+/// How long it takes for nodes to open their idle connections and for a contact point to close its
+/// surplus connections.
 const SETTLE_TIME: Duration = secs(60);
 
 fn membership(network: &Network, node: NodeId) -> &Membership {

@@ -134,8 +134,8 @@ fn member_shares_no_state_with_impostor() {
     }
 }
 
-/// The joiner is admitted while its id is free, but another node proves that it owns the id before
-/// the join completes.
+/// The joiner is admitted while its id is free, but before the join completes, another node proves
+/// that it owns the id.
 #[test]
 fn join_fails_if_id_is_taken_before_completion() {
     let mut fixture = ImpostorFixture::new(member_addr());
@@ -160,9 +160,9 @@ fn join_fails_if_id_is_taken_before_completion() {
     assert_eq!(member.member(&peer.id).unwrap().record(), before.record());
 }
 
-/// The impostor could be the same host, restored without its key. Answering at the member's address
-/// must not keep the old generation alive, and once that generation is dead the impostor is
-/// admitted.
+/// The impostor could be the same host, restored without its key. The impostor's responses at the
+/// member's address must not keep the old generation alive. Once that generation is dead, the
+/// impostor is admitted.
 #[test]
 fn impostor_is_admitted_once_member_is_dead() {
     let ImpostorFixture {

@@ -25,8 +25,8 @@ fn are_views_complete(network: &Network) -> bool {
         .all(|len| len == nodes.len())
 }
 
-/// The other members hear about the joiner from its contact point, but only the joiner itself has
-/// the metadata.
+/// The other members hear about the joiner from its contact point, but can only get its metadata
+/// from the joiner itself.
 #[test]
 fn joiner_with_metadata_becomes_live_within_second() {
     for (seed, has_tls) in seeds(1..=SEEDS).flat_map(|seed| [(seed, false), (seed, true)]) {

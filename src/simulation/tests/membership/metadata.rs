@@ -520,8 +520,8 @@ fn atomic_update_is_reported_with_its_keys() {
     assert_eq!(events, [expected]);
 }
 
-/// The keys can't be read at the moment the member returns, so an application waiting on one needs
-/// this event.
+/// A member's keys can't be read yet at the moment it returns, so an application that is waiting
+/// for a key needs this event.
 #[test]
 fn restart_reports_unchanged_keys_too() {
     let (mut network, nodes) = cluster(3);

@@ -18,7 +18,8 @@ mod tls;
 
 use std::time::Duration;
 
-/// As twenty nodes join in turn, each must verify every record version that it adopts at most once.
+/// As twenty nodes join one after another, no node may verify an adopted record version more than
+/// once.
 #[test]
 fn record_signatures_are_verified_only_once() {
     let (mut network, nodes) = tls::formed(20, 3);

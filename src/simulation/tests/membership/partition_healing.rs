@@ -55,7 +55,7 @@ fn partition_heals_fast_despite_many_dead_members() {
     });
 }
 
-/// Their only contact point is dead, so each has to rely on the other's last known address.
+/// The nodes' only contact point is dead, so each has to rely on the other's last known address.
 #[test]
 fn partition_heals_without_live_contact_point() {
     assert_fast("two members", |seed| {

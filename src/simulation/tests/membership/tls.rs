@@ -58,7 +58,8 @@ impl TestCa {
         )
     }
 
-    /// Like `trust`, but the node's files omit the issuing CA and list `other` instead, if given.
+    /// Like `trust`, but the node's files omit the issuing CA. If `other` is given, they list that
+    /// CA instead.
     pub(super) fn trust_without(
         &self,
         number: u32,

@@ -38,7 +38,7 @@ fn forgotten_member_is_removed_but_can_rejoin() {
 }
 
 /// During the partition, both sides declare each other dead. Once the cluster has forgotten the
-/// node it stops dialing it, so the node has to dial back in.
+/// node none of its members dial that node any more, so the node has to dial back in.
 #[test]
 fn member_forgotten_during_partition_rejoins() {
     let (mut network, nodes) = cluster(4);
@@ -83,7 +83,7 @@ mod with_tls {
     use crate::{ClockChange, ClockSelection, FaultRule, LinkSet, NodeCertificate};
 
     /// Certificates are often only minutes old, so stepping the clock back makes them look not yet
-    /// valid, and stepping it forward makes them look expired.
+    /// valid. Stepping the clock forward makes them look expired.
     #[test]
     fn wall_clock_step_loses_no_tls_member() {
         let hours = secs(7_200);
@@ -161,8 +161,8 @@ mod with_tls {
     }
 }
 
-/// An isolated member closes its connections to the members it has declared dead, but they only see
-/// the close once the partition heals.
+/// An isolated member closes its connections to the members it has declared dead, but those members
+/// don't notice until the partition heals.
 #[test]
 fn graceful_close_is_not_protocol_violation() {
     let (mut network, nodes) = formed(5, options(IDEAL_LINK), 6);
@@ -223,8 +223,8 @@ fn ready_node_survives_joiner_from_other_cluster() {
     );
 }
 
-/// The first node to start finds nobody and becomes ready. It must still exit if its cluster name
-/// turns out to be the odd one out.
+/// The first node to start finds nobody and becomes ready. That node must still exit if its cluster
+/// name turns out to be the odd one out.
 #[test]
 fn node_with_minority_cluster_name_stops_at_startup() {
     for (late, is_running) in [(secs(4), false), (secs(40), true)] {

@@ -46,7 +46,7 @@ fn link_with(effect: FaultEffect) -> Option<LinkConfig> {
 }
 
 /// Each row lists an effect and how many packets per thousand should be lost, duplicated and late.
-/// The rates must be the same whether it's applied by a rule or by the link.
+/// The rates must be the same whether the effect is applied by a rule or by the link.
 #[test]
 fn simulated_packet_faults_occur_at_configured_rates() {
     let quarter = Probability::percent(25);

@@ -11,8 +11,8 @@ const LOSS: &str = "[{at: 3s, for: 5s, link: {loss: 90%}}]";
 
 /// Asserts that every segment arrives no later than its first retransmission after [`LOSS`] ends.
 ///
-/// That retransmission comes 6.2 s after the original, or 7 s for a SYN. The next would take twice
-/// as long.
+/// That retransmission comes 6.2 s after the original, or 7 s for a SYN. Waiting for the next
+/// retransmission would take twice as long.
 fn assert_retransmissions_pass(transcript: &Transcript) {
     let delays = transcript.entries().iter().filter_map(|entry| {
         if let TranscriptEntry::Sent(sent) = entry

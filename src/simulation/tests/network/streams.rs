@@ -46,8 +46,8 @@ fn open(network: &mut Network, dialer: TcpEndpointId) -> [bool; 2] {
     })
 }
 
-/// Returns each in-flight segment's arrival time, in milliseconds from now, and its length, which
-/// identifies it.
+/// Returns each in-flight segment's arrival time and length. Times are in milliseconds from now,
+/// and the length serves to identify the segment.
 fn arrivals(network: &mut Network) -> Vec<(u128, usize)> {
     let now = network.now();
     let mut arrivals = Vec::new();
@@ -130,8 +130,8 @@ fn bandwidth_limit_delays_large_tcp_frame() {
         ..IDEAL_LINK
     });
     let end = connect(&mut network, a, b);
-    // That's 20 full segments of 1,460 bytes plus 40 bytes of headers. Each takes 1.5 ms, even
-    // though the queue only holds two.
+    // That's 20 full segments, each with 1,460 bytes of data and 40 bytes of headers. Each segment
+    // takes 1.5 ms, even though the queue only holds two segments.
     send_segment(&mut network, end, TcpSegment::Handshake(0, 20 * 1_460));
     assert_eq!(arrivals(&mut network), [(40, 20 * 1_460)]);
 }

@@ -51,8 +51,8 @@ fn detection_times_match_swim_paper() {
         "figure first failed probe after a crash, periods: {mean:.2} over {} crashes",
         periods.len()
     );
-    // Each sample has a standard deviation of 0.96, so this allows three standard errors for about
-    // 150 samples.
+    // Each sample has a standard deviation of 0.96. With about 150 samples, this tolerance is three
+    // standard errors.
     assert!((mean - 1.582).abs() <= 0.24, "{mean}");
 }
 

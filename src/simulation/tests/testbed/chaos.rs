@@ -158,7 +158,7 @@ fn requests_avoid_stalled_connection() {
     });
 }
 
-/// Opens a stream for each pause, and pauses more times than the connection limit between two
+/// Opens a new stream for each pause. The number of pauses exceeds the connection limit between two
 /// members.
 #[test]
 fn brief_pauses_lose_no_request_or_stream() {

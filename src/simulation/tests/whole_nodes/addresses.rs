@@ -17,14 +17,15 @@ use super::{CHAOS_DURATION, name, secs};
 use crate::model::rng::SimRng;
 use crate::{NodeId, Testbed};
 
-/// One seed in this many gets DNS and address faults. Those runs are slow because they have to
-/// outlast DNS caches.
+/// DNS and address faults are injected in one out of this many seeds. Those runs are slow because
+/// they have to outlast DNS caches.
 const SEED_PERIOD: u64 = 6;
-/// How many times a route is lost. This happens in one of every [`SEED_PERIOD`] seeds, never
-/// together with the other address faults.
+/// How many times a route is lost during a run. Routes are lost in one out of every [`SEED_PERIOD`]
+/// seeds, and never in the same run as the other address faults.
 const LOST_ROUTES: u32 = 3;
 const LOST_ROUTE_DURATION_MAX: Duration = secs(4);
-/// Upper bounds for a fault's duration. The last is longer than a node distrusts DNS for.
+/// Upper bounds for a fault's duration. The last bound exceeds the time for which a node distrusts
+/// DNS.
 const DURATIONS_MAX: [Duration; 3] = [secs(5), secs(20), secs(100)];
 /// How long a node takes to notice that its address works again and rejoin with it.
 const REJOIN_TIME: Duration = secs(10);
@@ -120,8 +121,8 @@ impl AddressFaults {
 
     /// Returns the periods during which each member is allowed to be unreachable.
     ///
-    /// A wrong DNS answer only excuses nodes that have to pick an address while it's being served.
-    /// All other nodes must be unaffected.
+    /// A wrong DNS answer only excuses nodes that have to pick an address while that answer is
+    /// being served. All other nodes must be unaffected.
     pub(super) fn outages(&self, lives: &[Life]) -> Vec<(Window, NodeId)> {
         let mut outages = Vec::new();
         for (window, node, kind) in &self.faults {
@@ -129,7 +130,8 @@ impl AddressFaults {
             match kind {
                 Kind::LostAddress => outages.push((*window.start()..=end, *node)),
                 Kind::LostRoute => {
-                    // Until it has met a member, a node can only go by the remaining route.
+                    // Until a node has met a member, it can only choose its address from the
+                    // remaining route.
                     let is_new = |life: &Life| {
                         let mut views = life.views.iter();
                         life.id.member == *node
@@ -154,8 +156,8 @@ impl AddressFaults {
                     }
                 }
                 Kind::ExtraAddress => {
-                    // If the node moved to this address, it stays there for as long as it works, so
-                    // removing it counts as another lost address.
+                    // If the node moved to this extra address, it keeps the address for as long as
+                    // it works. Removing the extra address then counts as losing an address again.
                     let has_moved = self.faults.iter().any(|(lost, host, kind)| {
                         (host, *kind) == (node, Kind::LostAddress) && overlaps(lost, window)
                     });
@@ -167,8 +169,9 @@ impl AddressFaults {
         outages
     }
 
-    /// Returns the periods during which a node has no working address and must pick one: at
-    /// startup, and after its host loses its address or the replacement for it.
+    /// Returns the periods during which a node has no working address and must pick one. This
+    /// happens at startup, and after the node's host loses either its original address or the
+    /// replacement.
     fn choices(&self, lives: &[Life]) -> impl Iterator<Item = (Window, NodeId)> {
         let starts = lives
             .iter()

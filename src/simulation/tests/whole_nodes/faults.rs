@@ -14,7 +14,7 @@ use crate::{FaultEffect, FaultRule, NodeId};
 /// A time span, measured from the start of the run.
 pub(super) type Window = RangeInclusive<Duration>;
 
-/// Returns the `len` leading up to `end`, clamped to the start of the run.
+/// Returns the window of length `len` that ends at `end`, clamped to the start of the run.
 pub(super) const fn before(end: Duration, len: Duration) -> Window {
     end.saturating_sub(len)..=end
 }
@@ -32,7 +32,8 @@ pub(super) fn covers(outer: &Window, inner: &Window) -> bool {
 #[derive(Default)]
 pub(super) struct Faults {
     rules: Vec<(Window, FaultRule)>,
-    /// The rule that blocks UDP. Links behind it still count as clean, except during `warm_ups`.
+    /// The rule that blocks UDP. Links behind this firewall still count as clean, except during
+    /// `warm_ups`.
     firewall: Option<(Window, FaultRule)>,
     warm_ups: Vec<(Window, NodeId)>,
     pauses: Vec<(Window, NodeId)>,

@@ -89,26 +89,27 @@ pub(super) struct Life {
     pub(super) leave: Option<Leave>,
     /// When the node stopped or was killed.
     pub(super) ended_at: Duration,
-    /// The members in its live view, recorded at every change.
+    /// The members in the node's live view, recorded at every change.
     pub(super) views: Vec<(Duration, BTreeSet<LifeId>)>,
-    /// The members that it considers alive or suspect, recorded at every change. Unlike the live
-    /// view, this includes members that are draining or whose metadata is missing.
+    /// The members that the node considers alive or suspect, recorded at every change. Unlike the
+    /// live view, this includes members that are draining or whose metadata is missing.
     pub(super) records: Vec<(Duration, BTreeSet<LifeId>)>,
-    /// The members removed from its live view as dead, and when.
+    /// The members that the node removed from its live view as dead, each with the time of removal.
     pub(super) deaths: Vec<(Duration, LifeId)>,
-    /// When it blamed a firewall, and for which member.
+    /// Each time the node blamed a firewall, and the member concerned.
     pub(super) firewall_warnings: Vec<(Duration, NodeId)>,
-    /// Its quorum status at each poll.
+    /// The node's quorum status at each poll.
     pub(super) quorum: Vec<(Duration, QuorumStatus)>,
-    /// The latest version of its own metadata.
+    /// The latest version of the node's own metadata.
     pub(super) metadata_version: u64,
-    /// When it last changed its metadata.
+    /// When the node last changed its metadata.
     pub(super) metadata_changed_at: Option<Duration>,
-    /// The latest metadata version that its events reported for each other node.
+    /// For each other node, the latest metadata version that this node's events reported.
     pub(super) metadata_seen: BTreeMap<LifeId, u64>,
-    /// When each burst of slow requests may have been in flight, and who it was sent to.
+    /// For each burst of slow requests, the period in which it may have been in flight and its
+    /// recipient.
     pub(super) bursts: Vec<(Window, NodeId)>,
-    /// The lifetime and recipient of each stream that it opened.
+    /// The lifetime and recipient of each stream that the node opened.
     pub(super) streams: Vec<(Window, NodeId)>,
 }
 
@@ -138,8 +139,8 @@ pub(super) struct Message {
 }
 
 impl History {
-    /// Returns the periods in which one member was running while another still saw its previous
-    /// process as live.
+    /// Returns the periods in which a member had restarted but another member still saw the
+    /// previous process as live.
     pub(super) fn unnoticed_restarts(&self) -> Vec<(Window, [NodeId; 2])> {
         let mut periods = Vec::new();
         for observer in &self.lives {

@@ -1,7 +1,7 @@
 //! Faults that are repaired much later, or never.
 //!
-//! Chaos faults all heal, which can hide bugs that a returning member papers over. Lasting faults
-//! run alongside them and aren't removed by shrinking.
+//! Chaos faults all heal, and a member's return can hide bugs. Lasting faults run alongside the
+//! chaos faults and aren't removed by shrinking.
 
 use std::time::Duration;
 
@@ -19,7 +19,8 @@ use phalanx_node::transport::Transport;
 pub(super) struct LastingFaults {
     /// A host that drops off the network for good, and when.
     pub(super) lost_host: Option<(NodeId, Duration)>,
-    /// The paths on which a firewall blocks UDP from the start, and when it stops doing so.
+    /// The paths on which a firewall blocks UDP from the start of the run, and when the blocking
+    /// ends.
     pub(super) blocked_udp: Option<(LinkSet, Duration)>,
 }
 
@@ -70,7 +71,7 @@ impl LastingFaults {
     }
 
     /// Returns the periods during which members may not have noticed the firewall yet. Outside
-    /// these, the firewall is no excuse for breaking a promise.
+    /// these periods, the firewall is no excuse for breaking a promise.
     pub(super) fn warm_ups(&self, members: u32, lives: &[Life]) -> Vec<(Window, NodeId)> {
         let Some((_, opens_at)) = self.blocked_udp else {
             return Vec::new();

@@ -269,7 +269,8 @@ impl Member {
                 self.cluster.count(Work::Drain);
             }
         }
-        // Keep working right up to the leave. The last tasks may or may not get to run first.
+        // Keep working right up to the leave. The last tasks may or may not get to run before the
+        // leave starts.
         for _ in 0..self.below(LAST_OPERATIONS_MAX + 1) {
             self.start_operation();
         }

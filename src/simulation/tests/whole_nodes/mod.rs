@@ -74,7 +74,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// probe timeout.
 const WAN_LATENCIES_MS: RangeInclusive<u64> = 20..=35;
 
-/// State shared between the test and all members, which survives their crashes.
+/// State shared between the test and all members. It survives member crashes.
 struct Cluster {
     network: Testbed,
     setup: Setup,
@@ -284,8 +284,9 @@ fn assert_enough_work(reports: &[Report]) {
         let runs: Vec<_> = reports.iter().filter(has_activity).collect();
         let total: usize = runs.iter().filter_map(|run| run.work.get(&kind)).sum();
         println!("{} seeds: {total} {kind:?}", runs.len());
-        // A typical seed completes at least 50 replies and streams, but its faults can prevent any
-        // kind of work, so the minimum is set per pair of seeds.
+        // A typical seed completes at least 50 replies and streams. However, a seed's faults can
+        // prevent any kind of work, so the minimum applies to every two seeds rather than to each
+        // one.
         let is_frequent = matches!(kind, Work::Reply | Work::CompleteStream);
         let per_pair = if is_frequent { 50 } else { 1 };
         assert!(
@@ -297,9 +298,9 @@ fn assert_enough_work(reports: &[Report]) {
         let is_checked = |run: &&Report| run.verdicts.checked.contains_key(&promise);
         let runs = reports.iter().filter(is_checked).count();
         println!("{runs} of {} seeds check {promise:?}", reports.len());
-        // A promise whose precondition is never met could be broken without anyone noticing. Only
-        // about one seed in 70 keeps a member deaf for long enough, so `regressions` covers that
-        // case.
+        // A promise whose precondition is never met could be broken without anyone noticing.
+        // `DeafMemberIsRemoved` is left to `regressions`, because only about one seed in 70 keeps a
+        // member deaf for long enough.
         let is_due = reports.len() >= 100 && promise != Promise::DeafMemberIsRemoved;
         assert!(runs > 0 || !is_due, "{promise:?} is not checked");
     }

@@ -10,7 +10,7 @@ const ID_LEN: usize = 8;
 const SHORT_LEN_MAX: u64 = 500;
 /// Long payloads span several packets, TLS records and frames.
 const LONG_LEN_MAX: u64 = 40_000;
-/// One payload in this many is long.
+/// One out of this many payloads is long.
 const LONG_ONE_IN: u64 = 16;
 
 pub(super) fn new(id: u64) -> Bytes {

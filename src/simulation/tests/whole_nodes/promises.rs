@@ -314,8 +314,8 @@ impl Run<'_> {
     /// Checks that a member only reports `Majority` if it has exchanged packets with a majority of
     /// voters within the last [`STALE_MAJORITY_MAX`].
     ///
-    /// Any two majorities overlap, so members that have reached disjoint sets of voters for that
-    /// long can't both report `Majority`.
+    /// Any two majorities overlap. If two members have been reaching disjoint sets of voters for
+    /// that long, they can't both report `Majority`.
     fn check_majorities(&self, verdicts: &mut Verdicts) {
         let mut passed = BTreeMap::<_, Vec<_>>::new();
         for entry in self.transcript.entries() {
@@ -352,7 +352,8 @@ impl Run<'_> {
     /// Checks that a node doesn't report `Minority` once its links to a majority of voters have
     /// been working for [`PATH_TIME`].
     ///
-    /// Only voters that it has seen before count, since it may never have reached a contact point.
+    /// A voter only counts if the node has seen it before, since the node may never have reached a
+    /// contact point.
     fn check_minorities(&self, life: &Life, verdicts: &mut Verdicts) {
         for at in times_of(life, QuorumStatus::Minority) {
             let window = before(at, PATH_TIME);
@@ -417,8 +418,8 @@ impl Run<'_> {
                     && message.precedes_leave
                     && message.sent_at + LEAVE_TIME >= leave.at
                     && leaver.sees(peer, message.sent_at)
-                    // If both happened in the same instant, the message may have been sent before
-                    // the view changed.
+                    // If the message was sent in the same instant that the view changed, it may
+                    // have been sent first.
                     && leaver.sees(peer, message.sent_at.saturating_sub(Duration::from_micros(1)))
             });
             for (id, message) in sent {

@@ -14,8 +14,8 @@ use phalanx_protocol::membership::QuorumStatus;
 
 /// How long the cluster may take to recover after the last fault.
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(15);
-/// The minimum time allowed for the check, since members keep draining and restarting until it
-/// begins, even without faults.
+/// The minimum time allowed for the check. Even without faults, members keep draining and
+/// restarting until the check begins.
 const RESTART_TIMEOUT: Duration = Duration::from_secs(10);
 /// The subject used to test connectivity with requests and streams.
 const PING: &str = "ping";
@@ -105,9 +105,11 @@ async fn ping(node: Node, to: MemberId) {
     }
 }
 
-/// Describes the first member that isn't ready or advertises an address that someone can't reach.
+/// Describes the first member that either isn't ready or advertises an address that another member
+/// can't reach.
 ///
-/// Requests wouldn't reveal this, since they can reuse a connection that the member dialed itself.
+/// Requests wouldn't reveal an unreachable address, since they can reuse a connection that the
+/// member dialed itself.
 fn wrong_address(network: &Testbed, nodes: &BTreeMap<String, Node>) -> Option<String> {
     nodes.iter().find_map(|(id, node)| {
         let ip = node.addr().ip();

@@ -1,7 +1,7 @@
 //! Runs that once exposed a bug.
 //!
-//! Each spells out its cluster and shrunk faults in full, so that changes to the generator don't
-//! alter what it tests.
+//! Each regression spells out its cluster and shrunk faults in full, so that changes to the
+//! generator don't alter what it tests.
 
 use std::time::Duration;
 

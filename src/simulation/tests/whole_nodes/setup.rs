@@ -18,7 +18,7 @@ use phalanx_node::DEFAULT_PORT;
 use phalanx_node::transport::Transport;
 use phalanx_protocol::membership::VOTERS_MAX;
 
-/// How many members serve as contact points when not all of them do.
+/// How many members serve as contact points in setups that don't list every member.
 const CONTACTS_MIN: u32 = 3;
 /// The maximum number of contact points with no host behind them.
 const STALE_CONTACTS_MAX: usize = 2;
@@ -184,7 +184,8 @@ impl Setup {
     }
 
     /// Returns `true` if a member can restart with a key that its peers will refuse until they have
-    /// removed its previous process. This includes a renewed key that they missed.
+    /// removed the member's previous process. This includes a renewed key that the peers never
+    /// learned about.
     pub(super) fn has_unbound_keys(&self) -> bool {
         !self.has_identity_rule && (self.restarts_with_new_key || self.has(Activity::Renewal))
     }

@@ -40,7 +40,8 @@ const WRITES: usize = 3;
 /// The slow handler's maximum delay, which is also the timeout for requests to it.
 const SLOW_TIME_MAX: Duration = secs(5);
 const FLOOD_MESSAGES: usize = 64;
-/// Message sizes for floods. With the largest, a flood is twice the size of a connection's window.
+/// Message sizes for floods. At the largest size, a flood is twice the size of a connection's
+/// window.
 const FLOOD_MESSAGE_LENS: [usize; 3] = [1 << 10, 16 << 10, 256 << 10];
 
 impl Member {
@@ -73,8 +74,8 @@ impl Member {
         }
     }
 
-    /// Either sends a member's slow handler 1 to 64 requests of 1 byte to 256 KiB, or floods the
-    /// member with one-way messages.
+    /// Either floods a member with one-way messages or sends 1 to 64 requests to the member's slow
+    /// handler. Requests range from 1 byte to 256 KiB.
     pub(super) fn start_slow_requests(&self) {
         let (to, now) = (self.any_member(), self.cluster.network.elapsed());
         self.record(|life| life.bursts.push((now..=now + SLOW_TIME_MAX, to)));
@@ -94,8 +95,8 @@ impl Member {
         }
     }
 
-    /// Sends one-way messages to a handler that stalls until `end`. Unlike requests, these are
-    /// acknowledged while still queued.
+    /// Sends one-way messages to a handler that stalls until `end`. Unlike requests, one-way
+    /// messages are acknowledged while still queued.
     fn flood(&self, to: NodeId, end: Duration) {
         let mut payload = (end.as_millis() as u64).to_be_bytes().to_vec();
         payload.resize(self.pick(&FLOOD_MESSAGE_LENS), 0);
@@ -255,8 +256,8 @@ impl Member {
 
     /// Writes a payload in pieces and finishes the stream.
     ///
-    /// Returns `None` on error or when randomly abandoning the stream, in which case the caller
-    /// drops it.
+    /// Returns `None` if a write fails or if the stream is randomly chosen to be abandoned. The
+    /// caller then drops the stream.
     async fn write(&self, stream: &mut ByteStream, id: u64) -> Option<()> {
         let mut rest = payload::new(id);
         for _ in 1..WRITES {

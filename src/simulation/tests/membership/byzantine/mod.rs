@@ -155,8 +155,9 @@ const TAMPERINGS: [(&str, RecordTampering); 7] = [
 
 /// Tampers with the owner's record and returns every forgery that the attacker could build from it.
 ///
-/// One is unsigned and one reuses the owner's last signature. The remaining three are signed by the
-/// attacker, and refer to the owner's identity, the attacker's or none at all.
+/// One forgery is unsigned and one reuses the owner's last signature. The remaining three are
+/// signed by the attacker and refer to the owner's identity, the attacker's identity and no
+/// identity, respectively.
 fn forgeries(fixture: &mut ByzantineFixture, tamper: RecordTampering) -> [Vec<u8>; 5] {
     let known = fixture.owner_seen_by(fixture.victims[0]);
     let mut record = known.record().clone();
@@ -556,8 +557,8 @@ fn forged_and_replayed_datagrams_change_nothing() {
     assert!(fixture.network.views_are_complete());
 }
 
-/// Forges one datagram of each kind in the owner's name, as an attacker that has watched the
-/// traffic but holds no key.
+/// Forges one datagram of each kind in the owner's name, the way an attacker could after watching
+/// the traffic, without holding any key.
 fn forge(owner: &Member, to: &MemberId, rng: &mut Pcg64) -> Vec<Vec<u8>> {
     let generation = owner.record().generation;
     let probe = rng.random();
