@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `/startup`, `/ready`, `/health` | anyone, since the response is just a status code |
 //! | `/` | anyone, since the page contains no data and prompts for the token |
-//! | `/metrics` | clients with the token or a certificate issued by `management.server.ssl.trustCertificate`, or anyone if `management.server.metricsPublic` is set |
+//! | `/metrics` | clients with the token or a certificate issued by `management.server.ssl.trustCertificate`; if `management.server.metricsPublic` is set, anyone |
 //! | everything else | clients with the token |
 //!
 //! Access is denied by default. The exception is a server on loopback with no token configured,
@@ -13,8 +13,9 @@
 //!
 //! Loopback alone isn't enough protection, because any web page open in a local browser can send
 //! requests to it. The server therefore rejects cross-origin requests. It also rejects unknown host
-//! names, which stops a page from pointing its own name at our address (DNS rebinding). It accepts
-//! any IP address, `localhost`, the configured name and the names in its certificate.
+//! names, which stops a page from pointing its own name at our address (DNS rebinding). The
+//! accepted hosts are any IP address, `localhost`, the configured name and the names in the
+//! server's certificate.
 //!
 //! Requests with a valid token skip both checks, since a hostile page wouldn't know the token. This
 //! lets services and ingresses use any host name. A client certificate only skips the checks for

@@ -65,7 +65,7 @@ impl RejectionCounts {
     }
 
     /// Counts a rejected request and logs it. Clients tend to retry, so only the 1st, 2nd, 4th, 8th
-    /// and so on are logged.
+    /// and so on are written to the log.
     pub(super) fn log_rejection(&self, fault: ClientHandshakeFailure, client: Option<IpAddr>) {
         let ClientHandshakeFailure { cause, remedy } = fault;
         let times = self.increment(cause);

@@ -3,8 +3,8 @@
 //! A single task reads the node's events and serializes each one once. Readers only keep a position
 //! in the log, so a hundred readers put no more load on the node than one.
 //!
-//! Because unauthenticated peers can trigger refusals, those have their own limit and can't evict
-//! other events.
+//! Unauthenticated peers can trigger refusals. To keep refusals from evicting other events, they
+//! have their own limit.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -73,7 +73,8 @@ impl EventLog {
             match event {
                 StreamItem::Event(event) => self.push(events.position(), events.at(), &event),
                 StreamItem::Snapshot(_) => self.skip(events.position()),
-                // Missed events are followed by a snapshot, whose position covers them.
+                // Nothing to record for missed events: a snapshot follows, and its position in the
+                // log covers them.
                 _ => {}
             }
         }

@@ -36,8 +36,8 @@ use phalanx_trust::ClientHandshakeFailure;
 
 /// The maximum number of open connections.
 ///
-/// At the limit, a new connection evicts one from whichever client has the most, so no single
-/// client can block health checks.
+/// At the limit, each new connection evicts a connection from the client that has the most, so no
+/// single client can block health checks.
 const CONNECTIONS_MAX: usize = 512;
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a client has to send a request head. This doubles as the idle timeout.

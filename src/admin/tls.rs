@@ -93,8 +93,8 @@ impl AdminCertificate {
                 }
                 Err(error) => {
                     let error = ErrorChain(&error).to_string();
-                    // Invalid files are retried on every poll, as they can become valid without
-                    // changing, so only log an error when it is new.
+                    // Invalid files can become valid without changing, so they are retried on every
+                    // poll. Only log an error the first time it appears.
                     if error != last_error {
                         tracing::error!(%error, "failed to reload the management port certificate; \
                             keeping the current one");

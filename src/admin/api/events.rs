@@ -7,8 +7,8 @@
 //! ```
 //!
 //! A snapshot is sent first and again after each `lagged`. To resume a stream, a client passes the
-//! last id it saw as `Last-Event-ID` or `after`. If the later events are still buffered, it
-//! receives them without a snapshot. Streams close when the node stops.
+//! last event id it saw as `Last-Event-ID` or `after`. If the events after that id are still
+//! buffered, the client receives them without a snapshot. Streams close when the node stops.
 
 use std::collections::VecDeque;
 use std::convert::Infallible;

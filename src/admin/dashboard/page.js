@@ -73,7 +73,7 @@ function handleMessage({ event, data }) {
     events = [{ id: `lagged-${Date.now()}`, at: new Date().toISOString(), kind: "Lagged", text }, ...events];
   }
   if (view.topology) drawTimeline(events);
-  // An in-flight poll resets the timer when it finishes, so tell it to poll again soon.
+  // An in-flight poll resets the timer when it finishes, so tell it to schedule the next poll soon.
   needsPoll ||= isPolling;
   schedulePoll(100);
   return data.id ?? null;

@@ -6,7 +6,7 @@ const LONG_DEAD = 10 * 60_000;
 // These refusals are routine while nodes start and stop.
 const ORDINARY = ["Busy", "ConnectionClosed", "JoinFirst", "Leaving", "NotPending"];
 
-// Renewal is overdue after the renew-by time, and urgent once three quarters of the margin before expiry is gone.
+// Renewal is overdue after the renew-by time. It becomes urgent three quarters of the way from that time to expiry.
 function urgency({ not_after, renew_by }) {
   const left = new Date(not_after) - Date.now();
   const margin = new Date(not_after) - new Date(renew_by);
