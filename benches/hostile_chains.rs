@@ -9,7 +9,8 @@
 //! nodes support. All chains fit in a TLS handshake message, which rustls limits to 64 KiB.
 //!
 //! After refusing a chain, the handshake goes on to verify the peer's next chain, which starts at
-//! the second leaf. Repeating the leaf therefore makes the node process the same CAs twice.
+//! the second leaf certificate. An attacker who repeats the leaf can therefore make the node
+//! process the same CAs twice.
 
 use std::hint::black_box;
 use std::time::{Duration, Instant};
@@ -113,8 +114,8 @@ enum Expired {
 
 /// Builds a chain of CAs that share a name but not a key.
 ///
-/// These can be arranged in any order, the worst case for a verifier that builds paths before
-/// checking signatures. An expired CA triggers a second attempt.
+/// The CAs can be arranged in any order, which is the worst case for a verifier that builds paths
+/// before checking signatures. An expired CA triggers a second attempt.
 fn namesakes(name: &str, count: usize, extensions: u64, expired: Expired) -> Chain {
     let mut cas: Vec<_> = (0..count).map(|_| Party::ca(name)).collect();
     for ca in &mut cas {

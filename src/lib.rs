@@ -29,9 +29,9 @@
 //! 1. Configure and start a node with [`Node::builder`], or pass a complete [`NodeConfig`] to
 //!    [`Node::start`]. Problems with settings, files or ports are returned as a [`StartError`]
 //!    before anything is sent.
-//! 2. The node joins the cluster in the background. [`Node::joined`] waits until it has found
-//!    another member or come up empty at its contact points, and [`Node::wait_until`] waits for the
-//!    specific members you need.
+//! 2. The node joins the cluster in the background. [`Node::joined`] waits until the node has
+//!    either found another member or tried its contact points without success. To wait for specific
+//!    members, use [`Node::wait_until`].
 //! 3. Use [`Node::live`] to list the members available for work, and [`Node::member_changes`] to
 //!    follow them as they come and go. [`Node::events`] reports everything that happens, and
 //!    [`Node::quorum`] tells you whether a majority is reachable.
@@ -40,8 +40,8 @@
 //!    node has left.
 //!
 //! A member that fails to ack a probe becomes *suspect*, and is declared *dead* unless it refutes
-//! the suspicion in time. If it was only cut off, it rejoins once the partition heals. Every death
-//! and every return is reported as an event.
+//! the suspicion in time. If the member was only cut off, it rejoins once the partition heals.
+//! Every death and every return is reported as an event.
 //!
 //! # Metadata
 //!

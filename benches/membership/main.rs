@@ -6,8 +6,8 @@
 //! after each call. For foca, it means `Foca::handle_data` and `gossip` with the postcard codec.
 //!
 //! Both sides know the same number of members and gossip to two of them per tick. They receive the
-//! same sequence of updates, with equally many in each datagram of up to 1,400 bytes. The two sides
-//! take turns, and each comparison prints one line:
+//! same sequence of updates, with the same number of updates in each datagram. A datagram holds up
+//! to 1,400 bytes. The two sides take turns, and each comparison prints one line:
 //!
 //! ```text
 //! ratio NAME MEDIAN [P10 P90]     foca's time divided by ours, for each round: above 1, ours is faster

@@ -172,7 +172,8 @@ fn joined_membership() -> (Membership, Timestamp) {
 
 /// Returns how many updates fit in a datagram.
 pub(crate) fn updates_per_datagram() -> usize {
-    // The node must be able to forward them to a member whose id is longer than its own.
+    // The node must be able to forward the updates to a member whose id is longer than the node's
+    // own.
     let len_max = DATAGRAM_LEN_MAX - ("00000".len() - "0".len());
     let mut subjects = vec![9_999];
     while gossip(&subjects, u16::MAX.into()).len() <= len_max {

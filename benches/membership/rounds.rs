@@ -38,8 +38,8 @@ impl BenchComparison {
         percentile(&self.ours, 50)
     }
 
-    /// Formats the per-round ratio of foca's time to ours as `ratio NAME MEDIAN [P10 P90]`. Above 1
-    /// means that we are faster.
+    /// Formats the per-round ratio of foca's time to ours as `ratio NAME MEDIAN [P10 P90]`. A ratio
+    /// above 1 means that we are faster.
     pub(crate) fn ratio(&self) -> String {
         let ratios: Vec<_> = self
             .theirs

@@ -38,8 +38,8 @@ impl GossipWorkload {
         Self { members, subjects }
     }
 
-    /// Cycles through the datagrams, giving each a higher incarnation than the last, starting at
-    /// `first`.
+    /// Cycles through the datagrams, giving each a higher incarnation than the previous datagram.
+    /// Incarnations start at `first`.
     pub(crate) fn new_updates(&self, first: u16) -> impl Iterator<Item = (&[usize], u16)> {
         self.subjects.iter().map(Vec::as_slice).cycle().zip(first..)
     }

@@ -41,7 +41,8 @@ type MeasureFn = fn(u64) -> Result<f64, InvariantViolation>;
 /// A limit on the combined results of a row's runs.
 #[derive(Clone, Copy)]
 enum BenchmarkLimit {
-    /// The results must add up to at most this value, scaled proportionally if fewer seeds are run.
+    /// The results must add up to at most this value. The limit is scaled down proportionally if
+    /// fewer seeds are run.
     Sum(f64),
     /// The given percentage of results must be at or below the given value.
     Percent(u32, f64),
@@ -774,8 +775,8 @@ fn pause(
     Ok(f64::from(u8::from(deaths > 0)))
 }
 
-/// Measures how long four survivors take to heal a partition, about a quarter of an hour after 100
-/// other members died.
+/// Measures how long four survivors take to reconnect after a partition that occurs about a quarter
+/// of an hour after 100 other members died.
 fn churn(seed: u64) -> Result<f64, InvariantViolation> {
     let (mut network, nodes) = cluster(104, seed, 15 * SECOND)?;
     for node in &nodes[4..] {

@@ -4,7 +4,7 @@
 //! | WHAT | measures |
 //! |---|---|
 //! | `cost [MEMBERS…] [--tls]` | traffic, connections and memory per node, by default for 10, 64, 100 and 1,000 members |
-//! | `scale [MEMBERS] [--tls] [--uncut]` | time and memory for about a thousand members to join and then recover from a partition, or with `--uncut`, from losing a process and a rack |
+//! | `scale [MEMBERS] [--tls] [--uncut]` | time and memory for about a thousand members to join and then recover from a partition (with `--uncut`, they lose a process and a rack instead) |
 //! | `swim` | load, detection time, dissemination time and false positives, as in the SWIM paper |
 //! | `verdicts [ROW…] [--seeds N] [--from SEED] [--short]` | how quickly and accurately members are declared dead, checked against limits |
 //!

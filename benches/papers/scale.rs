@@ -16,8 +16,8 @@ use super::ALLOCATOR;
 
 /// The delay between starting consecutive nodes.
 const START_INTERVAL: Duration = Duration::from_millis(1);
-/// The delay used above a thousand members, which is longer because every node holds on to all
-/// recent updates.
+/// The delay between starts in clusters of more than a thousand members. It is longer because every
+/// node holds on to all recent updates.
 const START_INTERVAL_LARGE: Duration = Duration::from_millis(10);
 const PARTITION_SECS: u32 = 20;
 /// The default cluster sizes for the cost table. 64 is the largest size at which every pair of
@@ -32,9 +32,9 @@ const WINDOW_SECS: u32 = 40;
 
 /// Forms a cluster through a single contact point, then partitions it in half and heals it.
 ///
-/// Nodes start at a rate of a thousand per second, or a hundred in larger clusters, and the rest of
-/// the run takes another 59 virtual seconds. With `uncut`, the partition is replaced by an idle
-/// period followed by the loss of a process and a rack.
+/// Nodes start at a rate of a thousand per second, or a hundred per second if there are more than a
+/// thousand nodes. The rest of the run takes another 59 virtual seconds. With `uncut`, the
+/// partition is replaced by an idle period followed by the loss of a process and a rack.
 pub(crate) fn run(count: u32, tls: bool, uncut: bool) {
     #[expect(clippy::disallowed_methods, reason = "a benchmark measures real time")]
     let start = Instant::now();

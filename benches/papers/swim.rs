@@ -160,9 +160,9 @@ pub(crate) fn load(members: u32, periods: u32) -> f64 {
 /// How quickly one crash was detected.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct CrashDetectionResult {
-    /// The period in which a probe first failed, counting from 1 after the crash.
+    /// The protocol period in which a probe first failed. The first period after the crash is 1.
     pub(crate) period: u32,
-    /// How long the first member to suspect the crash took to declare it dead.
+    /// How long the member that first suspected the crashed member took to declare it dead.
     pub(crate) suspicion: Duration,
     /// How long the suspicion took to reach half of the other members.
     pub(crate) half: Duration,

@@ -1,8 +1,9 @@
 //! Fuzz targets for all code that parses untrusted input.
 //!
 //! Each target accepts arbitrary bytes and panics if a property is violated. `cargo fuzz` runs them
-//! through `fuzz_targets`, while this package's binary runs them on the inputs in `corpus` and on
-//! simple mutations, without needing a nightly compiler. `tests/scripts/fuzz.sh` does both.
+//! through `fuzz_targets`. This package's binary doesn't need a nightly compiler, and runs the
+//! targets on the inputs in `corpus` and on simple mutations of them. `tests/scripts/fuzz.sh` does
+//! both.
 //!
 //! | target | input | checks, besides not panicking |
 //! |---|---|---|

@@ -25,8 +25,8 @@ const PACKAGES: [&str; 10] = [
     "trust",
 ];
 
-/// The modules of each layered package, the lowest first. A module may import only lower ones,
-/// which rules out import cycles.
+/// The modules of each layered package, from lowest to highest. A module may only import lower
+/// modules, which rules out import cycles.
 const LAYERS: [(&str, &[&str]); 3] = [
     ("gossip", &["member", "wire", "event", "swim"]),
     ("node", NODE_LAYERS),
@@ -151,7 +151,7 @@ fn exported_type_count_stays_within_limit() {
     assert!(names.len() <= EXPORTED_TYPES_MAX, "{names:#?}");
 }
 
-/// If they did, replacing bincode would be a breaking change.
+/// If exported types implemented bincode's traits, replacing bincode would be a breaking change.
 #[test]
 fn exported_types_do_not_implement_bincode_traits() {
     let implementation =
@@ -334,7 +334,8 @@ fn only_dev_dependencies_enable_fault_injection() {
     assert!(!of_users.contains("fault-injection"), "{of_users}");
 }
 
-/// If one did, an application could compile in debug mode but not in release mode.
+/// If an item depended on debug assertions, an application could compile in debug mode but not in
+/// release mode.
 #[test]
 fn no_item_depends_on_debug_assertions() {
     for package in PACKAGES.into_iter().chain(["phalanx"]) {

@@ -1,4 +1,5 @@
-//! A cluster member built with `default-features = false`, run by `tests/it/api/membership_only.rs`.
+//! A cluster member built with `default-features = false`, run by
+//! `tests/it/api/membership_only.rs`.
 //!
 //! It has a package of its own because Cargo unifies features within a build. It joins as `lean`,
 //! reports what it sees on standard output, and leaves on Ctrl-C.

@@ -23,7 +23,7 @@ if [ $$ != 1 ]; then
 fi
 
 # From here on we are PID 1 of a new namespace. The host never sees our mounts, so deleting the root
-# can't reach through them, and they disappear along with every process when we exit.
+# can't reach through them. When we exit, the mounts disappear along with every process.
 umask 022
 if [ ! -f "$root/etc/debian_version" ]; then
     # On other distributions nothing matches, which leaves the choice to debootstrap.

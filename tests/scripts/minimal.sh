@@ -35,8 +35,9 @@ if [ -d /proc/sys/net/ipv6 ]; then
     echo 1 >/proc/sys/net/ipv6/conf/all/disable_ipv6
 fi
 
-# Keep the same paths inside the new root, or Cargo would rebuild everything. Mounting them there also
-# makes them accessible to the `nobody` user when they live under a private home directory.
+# Keep the same paths inside the new root, or Cargo would rebuild everything. Mounting the
+# directories also makes them accessible to the `nobody` user when they live under a private
+# home directory.
 sysroot=$(rustc --print sysroot)
 cargo_home=${CARGO_HOME:-$HOME/.cargo}
 mount -t tmpfs -o mode=755 tmpfs "$root"

@@ -37,8 +37,8 @@ impl BenchArgs {
         if self.is_short { ROUNDS_SHORT } else { ROUNDS }
     }
 
-    /// Returns the number of operations per round, which is `full`, or a sixteenth of it with
-    /// `--short`.
+    /// Returns the number of operations per round. This is normally `full`, but only a sixteenth of
+    /// `full` with `--short`.
     #[must_use]
     pub const fn amount(&self, full: usize) -> usize {
         if self.is_short { full / 16 } else { full }

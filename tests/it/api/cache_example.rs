@@ -103,7 +103,8 @@ fn cache_keeps_writes_during_membership_churn() {
         let write = |writer| tokio::spawn(write(Arc::clone(&cluster), writer, has_ended.clone()));
         let writers: Vec<_> = (0..WRITERS).map(write).collect();
         for round in 0..ROUNDS {
-            // Alternate between two joining while one leaves, and one joining while two leave.
+            // Alternate between two kinds of step: two members join and one leaves, or one joins
+            // and two leave.
             let (joining, leaving) = [(2, 1), (1, 2)][round % 2];
             let join = |number| Arc::clone(&cluster).join(format!("{round}.{number}"));
             let joining: JoinSet<_> = (0..joining).map(join).collect();

@@ -176,7 +176,7 @@ async fn stopped_node_releases_its_port() {
     assert_eq!(error.addr, addr);
     node.leave(TIMEOUT).await;
     // Another test's child process may hold copies of our sockets between fork and exec. This wait
-    // blocks the runtime, so it can't mask a node task that releases the port late.
+    // blocks the runtime, so waiting can't mask a node task that releases the port late.
     wait_until("the port is free", TIMEOUT, || {
         let bound = tcp::bind_with_udp(addr, &SystemRuntime::default());
         bound.map(drop).map_err(|error| error.to_string())

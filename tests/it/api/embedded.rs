@@ -125,7 +125,7 @@ fn current_thread() -> std::io::Result<Runtime> {
     builder.enable_all().build()
 }
 
-/// The default provider can only be set once per process, so each case runs in its own.
+/// The default provider can only be set once per process, so each case runs in its own process.
 #[test]
 fn node_keeps_default_crypto_provider_unchanged() {
     for host in ["none", "own"] {

@@ -19,7 +19,7 @@ use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::{sleep, timeout};
 
 const MEMBERS: usize = 5;
-/// Nothing takes this long, even on a loaded machine.
+/// A timeout that no operation should reach, even on a loaded machine.
 const LONG: Duration = Duration::from_secs(120);
 
 #[ignore = "takes seconds without --release"]
@@ -170,8 +170,8 @@ impl Cluster {
         Program { node, load }
     }
 
-    /// Leaves right after a broadcast, and checks that the other members receive both it and the
-    /// final metadata.
+    /// Leaves right after a broadcast, and checks that the other members receive both the broadcast
+    /// and the final metadata.
     async fn leave(&self, program: Program, others: &[Program], timeout: Duration) -> StopReason {
         let Program { node, load } = program;
         let (live, payload) = (stores(&node.live()), self.payload());

@@ -1,8 +1,8 @@
 //! Compiles the examples in the API docs against the `phalanx` package.
 //!
-//! Most items are defined in packages that `phalanx` depends on, so their doctests can't import it
-//! and instead alias their own package with a hidden first line. This test strips that line, along
-//! with the hidden call that runs the example.
+//! Most items are defined in packages that `phalanx` depends on. Their doctests can't import
+//! `phalanx`, so a hidden first line aliases their own package instead. This test strips that line,
+//! along with the hidden call that runs the example.
 
 use std::fs;
 use std::path::Path;

@@ -1,10 +1,10 @@
 //! Runs the commands on each page of the book and compares their output with what the page shows.
 //!
 //! * An `sh` block is pasted into a shell exactly as written. Every command must succeed, except
-//!   for one failure before each `echo $?`.
-//! * A `console` block gives the complete output of the commands above it. `…` matches any text, or
-//!   any number of lines when it's on a line by itself, and repeated spaces count as one. Without a
-//!   `console` block, the output isn't checked.
+//!   that one command must fail before each `echo $?`.
+//! * A `console` block gives the complete output of the commands above it. `…` matches any text,
+//!   and on a line by itself it matches any number of lines. Repeated spaces count as one. Without
+//!   a `console` block, the output isn't checked.
 //! * A page's commands run in order, in a single shell with its own directory, once for each of
 //!   [`SHELLS`].
 //! * A block marked `sh,REASON` is skipped. See [`SKIP_REASONS`] for the valid reasons.
@@ -18,8 +18,8 @@ use super::shell::{PortMapping, SHELLS, ShellSession};
 /// The valid reasons for skipping a block.
 ///
 /// `cargo` blocks are covered by `.ci/run`, and `docker` blocks by `tests/scripts/deployment.sh`.
-/// `endless` commands run until interrupted, `long` ones take minutes, and `yours` marks those that
-/// use the reader's own hosts, files or names.
+/// `endless` commands run until interrupted, and `long` commands take minutes. `yours` marks
+/// commands that use the reader's own hosts, files or names.
 const SKIP_REASONS: &[&str] = &[
     "cargo",
     "docker",

@@ -94,7 +94,7 @@ fn examples_build_with_documented_dependencies() {
 
     let mut count = 0;
     // Only build packages together if they enable the same Phalanx features. Otherwise Cargo would
-    // give them features that they didn't ask for.
+    // give a package features that it didn't ask for.
     let mut builds: BTreeMap<String, Vec<String>> = BTreeMap::new();
     for page in pages() {
         for part in page.text.split("```toml\n[dependencies]\n").skip(1) {

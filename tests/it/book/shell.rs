@@ -18,8 +18,8 @@ use crate::support::{free_ports, send_signal, wait_until};
 pub(super) const SHELLS: [&str; 2] = ["bash", "zsh"];
 /// A stand-in for `cargo` that makes `cargo run -- ARGUMENTS` run the binary under test.
 ///
-/// It's a shell function rather than a script because a newly written script can't be executed
-/// while a process forked by another test still has it open for writing.
+/// It's a shell function rather than a script. A newly written script can't be executed while it is
+/// open for writing, and a process forked by another test may still have it open.
 const CARGO: &str = "cargo() { [ \"$1 $2\" = 'run --' ] && shift 2 && phalanx \"$@\"; }\n";
 /// Longer than any page takes, so only a failing test will hit it.
 const PAGE_TIMEOUT: Duration = Duration::from_secs(300);
@@ -175,8 +175,8 @@ impl Drop for ShellProcess {
     }
 }
 
-/// Builds a script from the unmodified blocks. After each one, the shell records how many commands
-/// failed and exits if that doesn't match the page.
+/// Builds a script from the unmodified blocks. After each block, the shell records how many
+/// commands failed and exits if that number doesn't match the page.
 fn script(steps: &[BookPageStep]) -> String {
     let mut script = format!("{CARGO}trap 'failures=$((failures + 1))' ERR\n");
     for (number, step) in steps.iter().enumerate() {

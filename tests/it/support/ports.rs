@@ -7,9 +7,9 @@ use std::sync::atomic::{AtomicU16, Ordering};
 
 /// Returns `count` consecutive loopback ports that are free for both TCP and UDP.
 ///
-/// They lie below the ephemeral range, so capturing them won't pick up unrelated connections. The
-/// ports aren't reserved and should be used right away, although each call and each process starts
-/// its search at a different port.
+/// The ports lie below the ephemeral range, so capturing their traffic won't pick up unrelated
+/// connections. They aren't reserved and should be used right away, although each call and each
+/// process starts its search at a different port.
 pub(crate) fn free_ports(count: u16) -> RangeInclusive<u16> {
     static CALLS: AtomicU16 = AtomicU16::new(0);
     assert!((1..=STRIDE).contains(&count), "at most {STRIDE} ports");

@@ -85,8 +85,8 @@ impl OpensslRecipe {
         Some(recipe)
     }
 
-    /// Like [`Self::chain_files`], but if the installed OpenSSL writes the other form, the
-    /// certificates are reissued in `form`.
+    /// Like [`Self::chain_files`], but reissues the certificates in `form` if the installed OpenSSL
+    /// writes the other form.
     pub(crate) fn chain_files_in(form: CertForm) -> Option<Self> {
         let recipe = Self::chain_files()?;
         if CertForm::of(&recipe.directory().join("ca.pem")) != form {

@@ -32,8 +32,9 @@ node_tests!(Simulated, [tls]:
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 
-/// A node that requires it refuses classical peers with a code they can read, whether it's
-/// listening or dialing. Otherwise it just reports the negotiated key exchange.
+/// A node that requires post-quantum key exchange refuses classical peers with a code they can
+/// read, whether the node is listening or dialing. Without the requirement, the node just reports
+/// the negotiated key exchange.
 async fn require_post_quantum_rejects_classical_key_exchange(fixture: NodeFixture) {
     let fixture = KeyExchangeFixture::new(fixture);
     let classical = kx_group::X25519;
@@ -177,8 +178,8 @@ impl KeyExchangeFixture {
 
 type KxGroup = &'static dyn SupportedKxGroup;
 
-/// Returns whatever the node sends after the handshake. It only sends anything when refusing the
-/// peer, so the wait is kept short unless a refusal is expected.
+/// Returns whatever the node sends after the handshake. The node only sends anything when refusing
+/// the peer, so the wait is kept short unless a refusal is expected.
 async fn read_refusal(
     mut stream: impl AsyncRead + Unpin,
     required: bool,

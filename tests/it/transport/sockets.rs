@@ -275,8 +275,8 @@ async fn tls_dialer_detects_plaintext_listener_by_alert() {
     );
 }
 
-/// A plaintext node would never do this, since it reads the first byte before sending anything and
-/// answers with an alert.
+/// A plaintext node would never answer a ClientHello with a frame. It reads the first byte before
+/// sending anything, and answers with an alert.
 #[tokio::test]
 async fn frame_after_client_hello_is_protocol_violation() {
     let (listener, _udp) = bind("127.0.0.1:0").unwrap();

@@ -200,8 +200,8 @@ async fn handler_is_cancelled_when_caller_gives_up(fixture: NodeFixture) {
         timeout *= 2;
         assert!(timeout < Duration::from_secs(60), "{delivery:?}");
     }
-    // A cancelled call stays open until the server confirms the cancellation, after which no
-    // handler can start.
+    // A cancelled call stays open until the server confirms the cancellation, and no handler can
+    // start after that.
     let has_no_call = || AdminHandle::new(&one).stats().messaging.calls == 0;
     until(has_no_call).await;
     until(|| counters.dropped() == counters.started()).await;

@@ -90,8 +90,9 @@ impl ConnectedNodes {
 
 /// Aborts a node and keeps other nodes from taking its address.
 ///
-/// Holding the returned UDP socket is enough, since a node needs its port for both protocols, and
-/// TCP connections are still refused. Returns `None` for simulated hosts, which never reuse ports.
+/// Holding the returned UDP socket is enough, since a node needs its port for both UDP and TCP. TCP
+/// connections to the port are still refused. Returns `None` for simulated hosts, which never reuse
+/// ports.
 pub(super) async fn abort_and_reserve_port(node: &Node) -> Option<UdpSocket> {
     let addr = node.addr();
     node.abort().await;

@@ -382,7 +382,8 @@ async fn leave_cancels_requests_after_timeout(fixture: NodeFixture) {
     let _ = work.begun.acquire().await;
     let left = nodes[0].leave(Duration::from_millis(200));
     let left = timeout(TEST_TIMEOUT / 2, left).await.unwrap();
-    // The acknowledgement is only awaited briefly, so that part is checked in a simulation instead.
+    // The node only waits briefly for the leave to be acknowledged, so a simulation checks that
+    // part instead.
     assert!(matches!(left, StopReason::LeaveTimedOut { .. }), "{left}");
     let error = call.await.unwrap().unwrap_err();
     assert_eq!(error.delivery(), DeliveryStatus::Unknown);

@@ -93,8 +93,8 @@ async fn router_identifies_concurrent_clients(fixture: NodeFixture) {
     assert!(responses.iter().all(|(who, response)| who == response));
 }
 
-/// HTTP/1.1 needs a stream per concurrent request, so most requests have to wait for one. Once they
-/// are done, idle connections must not keep other subjects from opening streams.
+/// HTTP/1.1 needs a stream per concurrent request, so most requests have to wait for one. Once the
+/// requests are done, idle connections must not keep other subjects from opening streams.
 async fn request_burst_beyond_stream_limit_completes(fixture: NodeFixture) {
     let nodes = fixture.cluster(0..2).await;
     let slow = get(async || {

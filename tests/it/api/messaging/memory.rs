@@ -18,7 +18,8 @@ use crate::support::node_tests;
 node_tests!(Simulated, [plaintext, #[ignore = "takes seconds without --release"] quic]: full_connection_buffers_at_most_100_mib);
 
 const MIB: usize = 1 << 20;
-/// The window for in-flight replies. A test can't keep it full, since replies are always read.
+/// The window for in-flight replies. A test can't keep this window full, since replies are always
+/// read.
 const REPLY_WINDOW: usize = 8 * MIB;
 
 /// Both ends open as many streams as they can, but only the client writes.
@@ -98,8 +99,8 @@ async fn grow_window(mut stream: ByteStream, window: usize) -> (ByteStream, usiz
     for _ in 0..2 {
         stream.read_exact(&mut buffer).await.unwrap();
     }
-    // Credit is returned in batches, so finish with one large read from a full buffer to return all
-    // of it.
+    // Credit is returned in batches. To return all of the credit, finish with one large read from a
+    // full buffer.
     sleep(Duration::from_secs(1)).await;
     stream.read_exact(&mut buffer).await.unwrap();
     (stream, 3 * buffer.len())

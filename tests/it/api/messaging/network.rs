@@ -151,8 +151,8 @@ async fn request_overtakes_streams_on_slow_link(fixture: NodeFixture) {
         server.stats().bytes_in.to_be_bytes()
     });
     for _ in 0..3 {
-        // The streams keep flowing if this thread is descheduled, so only count from when the
-        // request is queued until its handler runs.
+        // The streams keep flowing if this thread is descheduled. Therefore, only count the bytes
+        // that arrive between queueing the request and running its handler.
         let request = send_request(&pair.client, "2", "count", "");
         let (reply, before) = tokio::join!(biased; request, async { received() });
         let at_handler = u64::from_be_bytes(reply.unwrap()[..].try_into().unwrap());
@@ -230,8 +230,7 @@ enum LinkState {
     Blocked,
 }
 
-/// Watches the proxy's source port for the messaging connection, along with that connection's
-/// state.
+/// Watches the messaging connection's source port at the proxy, along with the connection's state.
 type LinkStateReceiver = watch::Receiver<(u16, LinkState)>;
 
 /// A TCP and QUIC proxy in front of the server, which advertises the proxy's address.

@@ -245,7 +245,8 @@ impl IncomingHandler for AcceptingHandler {
 }
 
 /// In a real node, dropping a byte stream races with closing the control stream and the connection.
-/// This test keeps both open so that the byte stream always goes first.
+/// This test keeps the control stream and the connection open, so that the byte stream is always
+/// dropped first.
 async fn dropped_session_finishes_no_stream(fixture: NodeFixture) {
     let (mut dialed, accepted) = connect(&fixture, 1 << 20).await;
     let (near, far) = tokio::io::duplex(1024);

@@ -156,8 +156,8 @@ async fn leave_waits_for_running_request(fixture: NodeFixture) {
     assert_eq!(reply.unwrap().len(), 300_000);
 }
 
-/// The message arrives after the leave has found no handlers running, and its handler outlives the
-/// connection.
+/// The message arrives after the leaving node has found that no handlers are running. The message's
+/// handler then outlives the connection.
 async fn leave_waits_for_message_in_flight(fixture: NodeFixture) {
     let pair = ConnectedNodes::start(&fixture, without_heartbeats()).await;
     let is_handled = Arc::new(AtomicBool::new(false));
@@ -173,8 +173,8 @@ async fn leave_waits_for_message_in_flight(fixture: NodeFixture) {
     assert!(is_handled.load(Ordering::SeqCst));
 }
 
-/// The stream finishes in both directions, closing the connection, before the handler reads from
-/// it.
+/// The stream finishes in both directions and the connection closes, all before the handler reads
+/// from the stream.
 async fn leave_waits_for_stream_in_flight(fixture: NodeFixture) {
     let pair = ConnectedNodes::start(&fixture, without_heartbeats()).await;
     let (sender, mut received) = mpsc::unbounded_channel();

@@ -238,7 +238,7 @@ async fn idle_writer_learns_of_stop(fixture: NodeFixture) {
     let mut pair = ConnectedNodes::start(&fixture, MessagingConfig::default()).await;
     let (mut local, remote) = pair.stream().await;
     drop(remote);
-    // The server forgets the stream once the client has responded to the stop.
+    // The server forgets the stream once the client has responded to the server stopping it.
     let read = with_timeout(local.read_bytes()).await;
     assert_eq!(read, Err(StreamError::Reset(0)));
     until(|| pair.server.messenger().stats().streams == 0).await;
@@ -246,7 +246,7 @@ async fn idle_writer_learns_of_stop(fixture: NodeFixture) {
     assert_eq!(local.finish(), Err(StreamError::Stopped(0)));
 }
 
-/// Opens more streams than QUIC has spare, and keeps their writers alive.
+/// Opens more streams than QUIC's spare stream capacity, and keeps their writers alive.
 async fn stopped_streams_block_no_new_stream(fixture: NodeFixture) {
     let mut pair = ConnectedNodes::start(&fixture, MessagingConfig::default()).await;
     let mut kept = Vec::new();

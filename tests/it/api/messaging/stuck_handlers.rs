@@ -60,8 +60,9 @@ async fn stuck_handler_does_not_block_other_subjects(fixture: NodeFixture) {
     }
 }
 
-/// The workers share a certificate that differs from the leader's. Each leaves a large request
-/// waiting on a stuck handler, which must not use up anything that the other workers need.
+/// The workers share a certificate that differs from the leader's. Each worker leaves a large
+/// request waiting on a stuck handler. That request must not use up anything that the other workers
+/// need.
 async fn members_sharing_certificate_do_not_block_each_other(fixture: NodeFixture) {
     const WORKERS: usize = 8;
     let options = MessagingConfig {

@@ -104,7 +104,8 @@ fn scraper_certificate_grants_only_metrics() {
     for path in ["/metrics", "/ready"] {
         assert_eq!(needing.status(path, Client::Anonymous), "000", "{path}");
     }
-    // Scraper certificates aren't accepted from the cluster's CA or from the server's own.
+    // Scrapers can't authenticate with a certificate from the cluster's CA or from the server's own
+    // CA.
     let own = TlsAdminBroker {
         scraper: (
             needing.fixture.directory().join("management.pem"),

@@ -385,8 +385,8 @@ zeebe.broker.network.security: {enabled: true, certificateChainPath: nodes/node0
     }
 }
 
-/// A certificate from a public CA is accepted if it names a contact point, which the command can
-/// only learn from the configuration.
+/// A certificate from a public CA is accepted if it names a contact point. The command can only
+/// learn the contact points from the configuration.
 #[test]
 fn public_certificate_must_match_contact_point() {
     if !require("openssl") {

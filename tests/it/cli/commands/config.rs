@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use crate::cli::fixture::message_count;
 
-/// Part of the warning for running without TLS by default rather than by choice.
+/// Part of the warning that is printed when TLS is off by default, rather than explicitly disabled.
 const PLAINTEXT: &str = "without TLS, so anyone who can reach it can join";
 
 /// Like `run`, but filters out the plaintext warning, which the default settings always trigger.
@@ -382,8 +382,8 @@ fn config_check_warns_of_unintended_plaintext() {
         empty.to_str().unwrap(),
     ];
     run(&arguments, &[]).expect_line(0, "warning: this node listens on 0.0.0.0", PLAINTEXT);
-    // A full check gets this warning from the node's startup code, which embedding applications run
-    // too.
+    // A full check gets this warning from the node's startup code. Applications that embed a node
+    // run the same code.
     run(&["check"], &[]).expect_line(0, "warning: this node listens on 0.0.0.0", PLAINTEXT);
     let decided = run(&arguments, &["ZEEBE_BROKER_NETWORK_SECURITY_ENABLED=false"]);
     assert_eq!((decided.code, decided.stderr.as_str()), (0, ""));

@@ -52,8 +52,9 @@ fn only_failure(variables: &[(&str, String)]) -> (Value, Value, Value, Value) {
 }
 
 fn pair(fixture: &BrokerFixture, security: &[BrokerSecurity]) -> [BrokerProcess; 2] {
-    // Brokers that join through each other may each create an origin and only agree on one at the
-    // next sync. A single contact point keeps the origin in the findings stable from the start.
+    // Brokers that join through each other may each create a cluster origin, and won't agree on a
+    // single origin until the next sync. Using a single contact point keeps the reported origin
+    // stable from the start.
     let cluster = [0, 1].map(|id| fixture.start_with(id, &security[id], &[0]));
     wait_for_view(&[&cluster[0], &cluster[1]], &alive(0..2));
     cluster

@@ -31,7 +31,8 @@ fn local_check_reports_join_and_leave_times() {
         assert!(text.lines().all(fits), "{text}");
         let figures = text.lines().last().unwrap();
         let [formed, left] = seconds(figures);
-        // Both times fall within the run, but each is rounded to a tenth of a second.
+        // Both durations are part of the total running time, but each is rounded to a tenth of a
+        // second.
         assert!(formed + left <= took + 0.2, "{figures}");
         let directory = log_directory(&text);
         assert_eq!(directory.exists(), options.contains(&"--keep"), "{text}");

@@ -12,7 +12,8 @@ use crate::cli::fixture::{BrokerFixture, BrokerProcess, BrokerSecurity, TIMEOUT}
 use crate::support::{now, wait_until};
 use crate::tls::openssl_recipes::NodeCertFiles;
 
-/// Codes that close a connection before the TLS handshake completes, so it never gets a span.
+/// Codes that close a connection before the TLS handshake completes. These connections never get a
+/// span.
 const HANDSHAKE_CODES: [&str; 3] = ["BadSignature", "IdentityMismatch", "SecurityMismatch"];
 
 const CLIENT_AUTH: &str = "ZEEBE_BROKER_NETWORK_SECURITY_CLIENTAUTH";
@@ -168,8 +169,8 @@ fn refusal_has_same_correlation_id_at_both_ends() {
             }
             // An empty value means that the variable should be unset.
             variables.retain(|(_, value)| !value.is_empty());
-            // Enable debug logging, since a refused node's final line is outside any span but its
-            // debug lines aren't.
+            // Enable debug logging. A refused node logs its final line outside any span, but its
+            // debug lines are inside spans.
             let with_spans =
                 "info,phalanx_node::driver::log_spans=debug,phalanx_node::telemetry=debug";
             variables.push(("PHALANX_LOG", with_spans.to_owned()));

@@ -237,10 +237,10 @@ pub(crate) fn send_and_close(port: u16, bytes: &[u8]) {
     let _ = stream.read_to_end(&mut Vec::new());
 }
 
-/// Counts the log lines of each kind, from the first refusal until the leave or the first report of
-/// suppressed lines.
+/// Counts the log lines of each kind, starting at the first refusal. Counting stops when the node
+/// leaves or first reports suppressed lines.
 ///
-/// Only call this once that last line has appeared, or the log may be incomplete.
+/// Only call this once the line that stops the count has appeared, or the log may be incomplete.
 fn kinds(broker: &BrokerProcess) -> std::collections::BTreeMap<String, usize> {
     let mut kinds = std::collections::BTreeMap::new();
     let log = broker.process.stderr();

@@ -74,8 +74,8 @@ fn expect_copy_refused() -> Result<(), String> {
     let security = fixture.certificates();
     let brokers = [0, 1, 2].map(|id| {
         let mut variables = fixture.variables(id, &security[id], &[0]);
-        // A slow machine stretches the pause, and the member would lose its id if it were declared
-        // dead.
+        // A slow machine can make the pause last longer, and the member would lose its id if it
+        // were declared dead.
         variables.extend([
             (
                 "ZEEBE_BROKER_CLUSTER_MEMBERSHIP_FAILURETIMEOUT",
@@ -101,7 +101,8 @@ fn expect_copy_refused() -> Result<(), String> {
     let mut copy = fixture.start_with_env(3, &variables);
     wait_until("three seconds have passed", TIMEOUT, || passed(stopped, 3));
     brokers[2].signal("CONT");
-    // A response shows that the process has resumed. There won't be one if it has lost its id.
+    // A response shows that the process has resumed. The process won't respond if it has lost its
+    // id.
     let _ = brokers[2].states();
     let pause = stopped.elapsed();
     let status = wait_until("the copy ends or joins", TIMEOUT, || {

@@ -192,8 +192,8 @@ fn startup_errors_name_setting_and_remedy() {
     fs::create_dir(fixture.directory().join("directory.pem")).unwrap();
     let taken = TcpListener::bind("127.0.0.1:0").unwrap();
     let tcp_port = taken.local_addr().unwrap().port().to_string();
-    // Pick a port outside the ephemeral range, so that no outgoing connection can take its TCP
-    // counterpart.
+    // Pick a port outside the ephemeral range, so that no outgoing connection can take the same
+    // port number for TCP.
     let udp_port = *free_ports(1).start();
     // Another test's child process may still hold a copy of the socket that probed this port, until
     // it calls exec.

@@ -168,7 +168,7 @@ fn rotation_to_new_intermediate_ca_succeeds() {
 }
 
 /// The restarted broker distrusts every member that still presents the old certificate, but keeps
-/// trying because they announce their next one.
+/// trying because those members announce their next certificate.
 #[test]
 fn daemon_restarted_during_ca_rotation_rejoins() {
     let old = TestCa::new("old");

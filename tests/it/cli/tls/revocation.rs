@@ -13,7 +13,8 @@ use crate::cli::fixture::{
 use crate::support::{now, wait_until};
 use crate::tls::openssl_recipes::NodeCertFiles;
 
-/// The number of brokers. The last is an attacker using the previous broker's files.
+/// The number of brokers. The last broker is an attacker that uses the second-to-last broker's
+/// files.
 const SIZE: usize = 4;
 
 fn start(fixture: &BrokerFixture, id: usize, security: &BrokerSecurity) -> BrokerProcess {

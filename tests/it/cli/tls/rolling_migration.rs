@@ -121,8 +121,8 @@ fn assert_no_plaintext(capture: &PacketCapture, first: usize) {
     }
 }
 
-/// Leaving TLS requires an explicit setting, so that a broker whose TLS switch was merely forgotten
-/// doesn't start serving on its own.
+/// Switching back to plaintext requires an explicit setting. Otherwise, a broker whose TLS switch
+/// was merely forgotten would start serving on its own.
 #[test]
 fn rolling_update_to_plaintext_needs_explicit_setting() {
     let fixture = BrokerFixture::new(u16::try_from(SIZE).unwrap());

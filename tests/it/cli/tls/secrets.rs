@@ -22,7 +22,8 @@ const WRONG_TOKEN: &str = "planted-wrong-token-314159";
 const WRONG_PASSWORD: &str = "planted-wrong-password-42";
 
 /// Forms a cluster of three brokers, whose keys come from a key store, an encrypted key file and
-/// environment variables, then searches everything they printed, served or sent for those secrets.
+/// environment variables. Then searches everything that the brokers printed, served or sent for
+/// those secrets.
 ///
 /// The search covers logs in both formats at the most verbose level, CLI output for both valid and
 /// invalid configurations, and every packet if tcpdump is installed.

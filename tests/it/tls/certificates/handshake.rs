@@ -163,8 +163,8 @@ fn drop_secured(
     };
     let source = error.source.as_ref().and_then(io::Error::get_ref);
     let cause = source.and_then(|source| match error.code {
-        // The file contains a trusted certificate beyond the end of its path, which a real node
-        // would never send.
+        // The file contains a trusted certificate beyond the end of its certification path. A real
+        // node would never send that certificate.
         RefusalCode::CertificateOutdated => source.source()?.downcast_ref::<VerifyError>(),
         _ => source.downcast_ref(),
     });

@@ -155,9 +155,9 @@ impl CertCase {
 
     /// Returns the verifier's identity rules.
     ///
-    /// System roots sign certificates for anybody, so a verifier that trusts one needs either a
-    /// rule or a contact point named in the certificate. The one case that has neither is given a
-    /// rule matching its certificate.
+    /// System roots sign certificates for anybody. A verifier that trusts a system root therefore
+    /// needs either an identity rule or a contact point that the certificate names. One test case
+    /// has neither, and is given a rule that matches its certificate.
     pub(crate) fn identity(&self) -> PeerIdentityConfig {
         let mut rules = PeerIdentityConfig {
             common_name: self.identity.cn.clone(),

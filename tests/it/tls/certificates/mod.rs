@@ -2,7 +2,7 @@
 //!
 //! * `handshake` cases use the production handshake code, over TLS 1.3 on loopback sockets. First
 //!   the dialer verifies a server that sends its chain file as is. Then the listener verifies a
-//!   client, which is a real node whenever one can start with those files. A refused peer must
+//!   client, which is a real node if a node can start with the case's files. A refused peer must
 //!   receive the matching alert.
 //! * `load` cases test the loader.
 //! * `verify` cases test the verifier alone, at the time given in the case.
@@ -142,7 +142,7 @@ async fn run_handshake(
         check_outcome(case, &outcome).map_err(|found| format!("as {role}: {found}"))?;
     }
     // Spawning a process is far more expensive than a check, so only a sample of cases go through
-    // the CLI. It uses the real clock, which rules out the cases about dates.
+    // the CLI. The CLI uses the real clock, which rules out the cases about dates.
     let is_plain = case.trust.len() == 1
         && case.system_roots.is_none()
         && !case.has_identity()
@@ -202,8 +202,8 @@ fn check_outcome(case: &CertCase, outcome: &HandshakeOutcome) -> Result<(), Stri
 
 /// Loads the verifying node from the case's files.
 ///
-/// If loading fails with the very error under test, the node is given fresh credentials instead and
-/// only trusts the certificates in those files.
+/// Loading may fail with the very error under test. In that case, the node is given fresh
+/// credentials and only uses the case's files as its trusted certificates.
 fn load_verifier(corpus: &CertCorpus, case: &CertCase) -> Result<TlsContext, String> {
     let (options, _extra) = verifier_files(corpus, case);
     match corpus.load(&options) {
@@ -355,7 +355,7 @@ fn own_files(corpus: &CertCorpus, chain: &str, key: &str) -> TlsConfig {
     }
 }
 
-/// One handshake case in this many is also checked with the CLI.
+/// One out of this many handshake cases is also checked with the CLI.
 const COMMAND_EVERY: usize = 15;
 /// The case with a stolen certificate. The CLI can't detect this from a file, since only a
 /// signature would reveal that the key is missing.
