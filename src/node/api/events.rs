@@ -180,7 +180,8 @@ impl EventReceiver {
     }
 }
 
-#[cfg(all(test, feature = "messaging"))]
+#[cfg(feature = "messaging")]
+#[cfg(test)]
 mod tests {
     use std::time::Duration;
 
