@@ -3,8 +3,8 @@
 const RECENT = 10 * 60_000;
 // A dead member is usually just restarting, so wait this long before suggesting `phalanx forget`.
 const LONG_DEAD = 10 * 60_000;
-// These refusals are routine while nodes start and stop.
-const ORDINARY = ["Busy", "ConnectionClosed", "JoinFirst", "Leaving", "NotPending"];
+// These refusals are routine while nodes start and stop, or if some were built without messaging.
+const ORDINARY = ["Busy", "ConnectionClosed", "JoinFirst", "Leaving", "MessagingDisabled", "NotPending"];
 
 // Renewal is overdue after the renew-by time. It becomes urgent three quarters of the way from that time to expiry.
 function urgency({ not_after, renew_by }) {
