@@ -88,7 +88,8 @@
 //! 2. For an invariant, add a row to `FAULTS` in `engine/invariants/tests.rs`, along with a
 //!    workload that exposes the bug. For a scenario, add a row to `MUTATIONS` in
 //!    `scenario/mutation_tests.rs`. A test fails if any invariant or scenario is missing its row.
-//! 3. Run `cargo test -p phalanx-simulation --lib -- invariants mutation`.
+//! 3. Run the tests, skipping the slowest:
+//!    `cargo test --release --lib -- --include-ignored --skip large_ invariants mutation`.
 //!
 //! Some invariants can only be violated from inside the state machine, which requires a switch in
 //! `phalanx_gossip::fault_injection`. There are currently four switches. There should never be more

@@ -38,7 +38,6 @@ fn drop_acks(_: &mut SimWorld, node: NodeId, output: MembershipOutput) -> Option
 
 /// The attacker accuses everyone else ten times a second, and never acks the probe bursts that
 /// follow.
-#[ignore = "takes seconds without --release"]
 #[test]
 fn byzantine_member_causes_one_burst_in_ten_intervals() {
     let nobody = MemberId::new("nobody").unwrap();

@@ -322,7 +322,6 @@ fn attacker_cannot_inflate_victim_incarnation() {
 /// For five minutes, the attacker accuses one member after another in a larger cluster with 30%
 /// packet loss. Records must never contain anything their owner didn't publish, and every member
 /// must be alive once the attack stops.
-#[ignore = "takes seconds without --release"]
 #[test]
 fn lossy_cluster_recovers_from_false_accusations() {
     let (mut network, nodes) = formed(10, SEED);
