@@ -3,7 +3,7 @@ name: trust-first-by-restarts
 about: >
   The CA is replaced in the right order with two rolling restarts. The first makes every node trust
   the new CA, and the second switches them to certificates issued by it. Each node must be
-  readmitted, and every view be complete, before the next node goes down.
+  readmitted, and every view must be complete, before the next node goes down.
 cost: quick
 duration: 380s
 nodes:

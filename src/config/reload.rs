@@ -175,7 +175,7 @@ impl ReloadableConfig {
         }
         if has_new_contacts {
             let set = node.set_contact_points(&config.contact_points).await;
-            set.expect("a formatted contact point parses again");
+            set.expect("contact points round-trip through Display");
         }
         if !applied.is_empty() {
             let settings = applied.join(", ");

@@ -229,7 +229,7 @@ pub fn encode_accusation(accusation: &AccusationRef<'_>) -> Vec<u8> {
 pub fn record_statement(cluster: &str, body: &[u8]) -> Vec<u8> {
     let mut statement = Vec::with_capacity(CONTEXT.len() + 1 + cluster.len() + body.len());
     statement.extend(CONTEXT);
-    statement.push(u8::try_from(cluster.len()).expect("cluster names have at most 128 bytes"));
+    statement.push(u8::try_from(cluster.len()).expect("cluster names are at most 128 bytes"));
     statement.extend(cluster.as_bytes());
     statement.extend(body);
     statement

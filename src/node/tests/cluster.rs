@@ -133,7 +133,7 @@ impl ProxiedCluster {
         }
     }
 
-    /// Waits for any probes that started while the last node was restarting to finish.
+    /// Waits out any probes that were sent while the last node was restarting.
     ///
     /// The pings for those probes are lost, and an ack only arrives over TCP seconds later. The
     /// member is then marked unreachable over UDP until it acks a later probe with a datagram.

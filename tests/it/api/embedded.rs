@@ -1,5 +1,5 @@
-//! Tests a node embedded in a host application, including how it shuts down with the application
-//! and coexists with its use of TLS.
+//! Tests a node embedded in a host application, covering shutdown and applications that use rustls
+//! themselves.
 //!
 //! These tests need processes, signals and threads, so they run in real time.
 

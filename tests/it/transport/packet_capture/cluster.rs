@@ -50,8 +50,8 @@ async fn quic_cluster_sends_no_plaintext_payloads() {
         .iter()
         .map(|captured| &captured.payload)
         .partition(|payload| datagram::parse(payload).is_ok_and(|it| it.tag.is_some()));
-    // Each of the three pairs has completed a handshake, whose datagrams must be at least this long
-    // (RFC 9000).
+    // Each of the three pairs has completed a handshake. RFC 9000 requires handshake datagrams to
+    // be at least 1,200 bytes long.
     let long = quic.iter().filter(|payload| payload.len() >= 1_200);
     assert!(long.count() >= 6 && !gossip.is_empty());
 }

@@ -349,7 +349,7 @@ impl MetadataStore {
         Ok(())
     }
 
-    /// Retries with other members for any metadata that a request failed to deliver.
+    /// Asks other members for any metadata that couldn't be fetched.
     pub(in crate::membership) fn handle_miss(
         &mut self,
         context: &mut MembershipContext<'_>,
