@@ -299,9 +299,16 @@ fn assert_enough_work(reports: &[Report]) {
         let runs = reports.iter().filter(is_checked).count();
         println!("{runs} of {} seeds check {promise:?}", reports.len());
         // A promise whose precondition is never met could be broken without anyone noticing.
-        // `DeafMemberIsRemoved` is left to `regressions`, because only about one seed in 70 keeps a
-        // member deaf for long enough.
-        let is_due = reports.len() >= 100 && promise != Promise::DeafMemberIsRemoved;
+        let is_expected = match promise {
+            // Left to `regressions`, as only about one seed in 70 keeps a member deaf long enough.
+            Promise::DeafMemberIsRemoved => false,
+            // QUIC seeds never draw a UDP firewall.
+            Promise::FirewallWarningIsTrue => {
+                (reports.iter()).any(|run| Setup::draw(run.seed).transport == Transport::Tcp)
+            }
+            _ => true,
+        };
+        let is_due = reports.len() >= 100 && is_expected;
         assert!(runs > 0 || !is_due, "{promise:?} is not checked");
     }
 }
