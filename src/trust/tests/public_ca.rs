@@ -198,3 +198,32 @@ fn trusting_publicly_signed_ca_warns_with_its_name() {
         "{text}"
     );
 }
+
+#[test]
+fn dotted_id_matches_only_private_common_name() {
+    let public = PublicCaFixture::new();
+    let identity = PeerIdentityConfig {
+        common_name: vec![
+            "node-{memberId}".to_owned(),
+            r"{memberId}\.own\.example".to_owned(),
+        ],
+        ..PeerIdentityConfig::default()
+    };
+    let (context, _) = public.verifier(&[&public.own, &public.int], &[], &[], identity);
+    let verify = |certificate: CertBuilder, id| {
+        let chain = [certificate.sign(&TestKey::new(), &public.int_key)];
+        let claims = PeerClaims {
+            member_id: Some(id),
+            hosts: &[],
+        };
+        context.verify_claims(&chain, PeerRole::Server, &claims, NOW)
+    };
+    let (name, id) = ("node-1.stranger.example", "1.stranger.example");
+    let error = verify(leaf(name, dns_name(name)), id).unwrap_err();
+    assert!(
+        error.to_string().contains("must not contain dots"),
+        "{error}"
+    );
+    verify(CertBuilder::v3(name, "R12"), id).unwrap();
+    verify(leaf("1.own.example", dns_name("1.own.example")), "1").unwrap();
+}

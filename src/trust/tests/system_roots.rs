@@ -262,3 +262,23 @@ fn intermediates_of_one_public_ca_trust_each_other() {
         "name-mismatch",
     );
 }
+
+#[test]
+fn dotted_id_is_refused_below_system_root() {
+    let fixture = SystemRootsFixture::new();
+    let roots = SystemRoots::Bundle(fixture.directory.path().join("roots.pem"));
+    let identity = PeerIdentityConfig {
+        common_name: vec!["node-{memberId}".to_owned()],
+        ..PeerIdentityConfig::default()
+    };
+    let (context, _) = fixture.load_with(roots, &[], identity).unwrap();
+    for (name, is_accepted) in [("node-1", true), ("node-1.stranger.example", false)] {
+        let chain = [CertBuilder::v3(name, "public").sign(&TestKey::new(), &fixture.public_key)];
+        let claims = PeerClaims {
+            member_id: name.strip_prefix("node-"),
+            hosts: &[],
+        };
+        let verdict = context.verify_claims(&chain, PeerRole::Server, &claims, NOW);
+        assert_eq!(verdict.is_ok(), is_accepted, "{name}");
+    }
+}

@@ -28,7 +28,7 @@ use crate::x509::names::{CertNames, server_name};
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PeerIdentityConfig {
     /// Regular expressions matched against the subject's entire common name. The subject must have
-    /// exactly one common name.
+    /// exactly one common name. In a publicly trusted certificate, `{memberId}` can't match a dot.
     pub common_name: Vec<String>,
     /// DNS names to look for in the subjectAltName. Wildcard certificates match too, unless the
     /// rule contains `{memberId}`.
@@ -213,10 +213,18 @@ impl IdentityRules {
     ) -> Result<(), VerifyError> {
         let may_match = |rule: &IdentityRule| rule.may_match(names, claims);
         if !self.rules.is_empty() && !self.rules.iter().any(may_match) {
+            let mut rules = self.to_string();
+            if self
+                .rules
+                .iter()
+                .any(|rule| rule.lets_id_choose_domain(names, claims.member_id))
+            {
+                rules += " (with a public CA, {memberId} must not contain dots or colons)";
+            }
             return Err(VerifyError::IdentityMismatch {
                 subject: subject.to_owned(),
                 names: names.to_string(),
-                rules: self.to_string(),
+                rules,
             });
         }
         self.verify_hostname(subject, names, claims.hosts)
@@ -311,7 +319,21 @@ impl IdentityRule {
         self.text.contains(MEMBER_ID)
     }
 
+    /// Returns whether `member_id` could turn this rule into an outsider's domain or IP address.
+    ///
+    /// For example, the owner of `stranger.example` can buy a certificate that matches
+    /// `node-{memberId}` for the id `1.stranger.example`.
+    fn lets_id_choose_domain(&self, names: &CertNames, member_id: Option<&str>) -> bool {
+        names.is_publicly_trusted
+            && self.kind == IdentityRuleKind::CommonName
+            && self.has_member_id()
+            && member_id.is_some_and(|id| id.contains(['.', ':']))
+    }
+
     fn matches(&self, names: &CertNames, member_id: Option<&str>) -> bool {
+        if self.lets_id_choose_domain(names, member_id) {
+            return false;
+        }
         let rule = match (self.has_member_id(), member_id) {
             (false, _) => self.text.clone(),
             (true, Some(id)) => match self.expand(id) {

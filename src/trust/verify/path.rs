@@ -278,11 +278,15 @@ impl PathVerifier<'_> {
     ) -> Result<VerifiedPeer, VerifyError> {
         let cas = [intermediates, &[anchor.certificate()]].concat();
         self.check_cas(&cas)?;
-        self.check_public_ca(anchor)?;
+        let mut names = CertNames::of(self.leaf.der());
+        names.is_publicly_trusted = anchor.origin() == AnchorOrigin::SystemRoots
+            || self.leaf.extensions().is_publicly_trusted;
+        if names.is_publicly_trusted {
+            self.check_public_ca(anchor)?;
+        }
 
         // webpki applies name constraints only to the subjectAltName, so under a constrained CA we
         // trust the common name only if the subjectAltName lists it too.
-        let mut names = CertNames::of(self.leaf.der());
         let is_constrained = cas.iter().any(|ca| ca.extensions().has_name_constraints);
         if is_constrained && !names.common_name().is_some_and(|it| names.lists_host(it)) {
             self.check_identity(&names)?;
@@ -323,10 +327,7 @@ impl PathVerifier<'_> {
     /// Anyone can get a certificate from a public CA. These certificates can be recognised by their
     /// policy extension, so all nodes reach the same decision regardless of their truststore.
     fn check_public_ca(&self, anchor: &TrustedCertificate) -> Result<(), VerifyError> {
-        let is_publicly_trusted = anchor.origin() == AnchorOrigin::SystemRoots
-            || self.leaf.extensions().is_publicly_trusted;
-        if !is_publicly_trusted
-            || !self.truststore.identity().is_empty()
+        if !self.truststore.identity().is_empty()
             || self.truststore.has_contact_point_host(self.leaf.der())
         {
             return Ok(());

@@ -21,6 +21,8 @@ pub(crate) struct CertNames {
     /// DNS names and IP addresses, as strings.
     hosts: Vec<String>,
     addresses: Vec<IpAddr>,
+    /// Whether the names were certified by a public CA, which certifies any domain for its owner.
+    pub(crate) is_publicly_trusted: bool,
 }
 
 impl CertNames {
