@@ -166,7 +166,8 @@ const fn row(code: RefusalCode) -> (&'static str, &'static str, Option<&'static 
         ),
         RefusalCode::NotACa => (
             "a certificate's issuer is not a CA",
-            "have a CA sign it; listing the issuer in a chain file is not enough",
+            "reissue the issuer's certificate with CA:TRUE and keyCertSign, or use another CA. \
+             Listing the issuer in a chain file is not enough",
             CHAIN,
         ),
         RefusalCode::NameMismatch => (

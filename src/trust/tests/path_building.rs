@@ -324,3 +324,37 @@ fn leaf_expiry_is_reported_despite_old_cross_certificate() {
         }
     }
 }
+
+#[test]
+fn unusable_intermediate_is_not_a_pending_renewal() {
+    let pki = TestPki::new(&CertBuilder::ca("root", "root"));
+    let int_key = TestKey::new();
+    let leaf = CertBuilder::v3("peer", "int").sign(&TestKey::new(), &int_key);
+    for int in [
+        CertBuilder::v1("int", "root"),
+        CertBuilder::v3("int", "root").with(not_ca_constraints()),
+        CertBuilder::ca("int", "root").with(key_usage(0x80)),
+    ] {
+        let sent = [leaf.clone(), int.sign(&int_key, &pki.root_key)];
+        for verifier in [pki.verifier(), node(&[&pki.own, &sent[1]], &pki.own_key)] {
+            let refusal = verifier
+                .verify_tls_chain(&sent, PeerRole::Server, NOW)
+                .unwrap_err();
+            assert_eq!(
+                (refusal.error.reason(), refusal.is_outdated),
+                ("not-a-ca", false)
+            );
+        }
+    }
+}
+
+#[test]
+fn self_signed_renewal_may_reuse_its_key() {
+    let key = TestKey::new();
+    let sent = [1, 2].map(|serial| {
+        let shared = CertBuilder::v3("all", "all").with(not_ca_constraints());
+        shared.serial(serial).self_signed(&key)
+    });
+    let verdict = node(&[&sent[1]], &key).verify_tls_chain(&sent, PeerRole::Server, NOW);
+    assert!(verdict.unwrap_err().is_outdated);
+}

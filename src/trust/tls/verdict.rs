@@ -104,12 +104,24 @@ fn would_trust_next(
     role: PeerRole,
     now: Timestamp,
 ) -> bool {
-    let is_leaf = |der: &CertificateDer<'_>| {
-        ParsedCertificate::from_der(der).is_ok_and(|one| check_v3_ca(&one).is_err())
-    };
+    let certificates: Vec<_> = chain
+        .iter()
+        .take(NEXT_SEARCH_MAX)
+        .map_while(|der| ParsedCertificate::from_der(der).ok())
+        .collect();
     // Only one candidate is verified, since a malicious peer may send many.
-    let next = (1..chain.len().min(NEXT_SEARCH_MAX)).find(|at| is_leaf(&chain[*at]));
-    next.is_some_and(|at| {
-        verify(truststore, &chain[at..], role, &PeerClaims::default(), now).is_ok()
-    })
+    let Some(at) = (1..certificates.len()).find(|&at| check_v3_ca(&certificates[at]).is_err())
+    else {
+        return false;
+    };
+    let (current, next) = (&certificates[..at], &certificates[at]);
+    // An intermediate without CA:TRUE looks like a node's certificate, but belongs to the current
+    // chain. A renewal that reuses the key of a self-signed certificate doesn't.
+    let is_issued_by_next = |child: &ParsedCertificate| {
+        child.issuer() == next.subject()
+            && child.spki() != next.spki()
+            && truststore.has_signed(next, child)
+    };
+    verify(truststore, &chain[at..], role, &PeerClaims::default(), now).is_ok()
+        && !current.iter().any(is_issued_by_next)
 }
