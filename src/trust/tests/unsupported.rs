@@ -49,8 +49,32 @@ fn directory_name_and_uri_constraints_are_unsupported() {
             let value = tlv(SEQUENCE, &tlv(subtrees, &tlv(SEQUENCE, &base)));
             let constraints = extension(&[0x55, 0x1d, 30], Critical, &value);
             let root = CertBuilder::ca("root", "root").with(constraints);
-            assert_unsupported(&root, &leaf, "directory names or URIs");
+            assert_unsupported(&root, &leaf, "only DNS and IP name constraints");
         }
+    }
+}
+
+#[test]
+fn unsupported_constraint_is_blamed_only_if_it_applies() {
+    let upn_oid = tlv(0x06, &[0x2b, 6, 1, 4, 1, 0x82, 0x37, 20, 2, 3]);
+    let upn = tlv(
+        0xa0,
+        &[upn_oid, tlv(0xa0, &tlv(0x0c, b"ops@a.test"))].concat(),
+    );
+    let (email, uri) = (tlv(0x81, b"ops@a.test"), tlv(0x86, b"a.test"));
+    for name in [upn, email, uri] {
+        let subtrees = [tlv(SEQUENCE, &tlv(0x82, b"a.test")), tlv(SEQUENCE, &name)];
+        let value = tlv(SEQUENCE, &tlv(0xa0, &subtrees.concat()));
+        let root =
+            CertBuilder::ca("root", "root").with(extension(&[0x55, 0x1d, 30], Critical, &value));
+        let leaf = |names| CertBuilder::v3("peer", "root").with(names);
+        let names = extension(&[0x55, 0x1d, 17], NonCritical, &tlv(SEQUENCE, &name));
+        assert_unsupported(&root, &leaf(names), "only DNS and IP name constraints");
+
+        let pki = TestPki::new(&root);
+        let issue = |host| leaf(dns_name(host)).sign(&TestKey::new(), &pki.root_key);
+        assert_accepted(&pki.verifier(), &[&issue("a.test")]);
+        assert_refused(&pki.verifier(), &[&issue("b.test")], "name-constraint");
     }
 }
 

@@ -177,12 +177,15 @@ fn check_name_constraints(
     if *cause != webpki::Error::NameConstraintViolation {
         return Ok(());
     }
-    let cas = &path[1..];
-    if let Some(ca) = (cas.iter()).find(|ca| ca.extensions().has_unsupported_name_constraints) {
-        return Err(unsupported(ca, unsupported::NAME_CONSTRAINTS));
+    for (index, ca) in path.iter().enumerate() {
+        let mut below = path[..index].iter().map(|it| it.extensions());
+        if below.any(|below| ca.extensions().has_unsupported_constraint_on(below)) {
+            return Err(unsupported(ca, unsupported::NAME_CONSTRAINTS));
+        }
     }
-    let constrained: Vec<_> = (cas.iter())
-        .filter(|ca| ca.extensions().has_name_constraints)
+    let constrained: Vec<_> = path[1..]
+        .iter()
+        .filter(|ca| ca.extensions().name_constraints.is_some())
         .map(|ca| ca.subject().to_string())
         .collect();
     Err(VerifyError::NameConstraint {

@@ -278,9 +278,10 @@ pub(super) mod unsupported {
     pub(crate) const IRREGULAR_LEAF: &str = "is a version 1 or CA:TRUE certificate, so it must be \
         signed directly by a listed CA without name constraints. Reissue it as version 3 with \
         CA:FALSE";
-    pub(crate) const NAME_CONSTRAINTS: &str = "has name constraints on directory names or URIs, \
-        which are not supported. Issue node certificates from a CA without them, such as a \
-        subordinate CA, and add that CA to every node's chain file";
+    pub(crate) const NAME_CONSTRAINTS: &str = "constrains directory names, URIs, email addresses \
+        or UPNs, but only DNS and IP name constraints are supported. Leave such names out of the \
+        subjectAltName or, failing that, issue node certificates from an unconstrained subordinate \
+        CA and add it to every node's chain file";
     pub(crate) const REENCODED_ISSUER: &str = "was signed with a listed CA's key, but encodes the \
         CA's name differently (string type, case or spacing). Also list the CA certificate it was \
         issued under, or reissue it";

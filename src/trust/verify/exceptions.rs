@@ -42,6 +42,6 @@ pub(super) fn find_listed_issuers<'a>(
     truststore
         .find_by_subject(leaf.issuer())
         .filter(|ca| ca.ca_status().is_ok())
-        .filter(|ca| !ca.certificate().extensions().has_name_constraints)
+        .filter(|ca| ca.certificate().extensions().name_constraints.is_none())
         .filter(|ca| truststore.has_signed(ca.certificate(), leaf))
 }

@@ -287,7 +287,9 @@ impl PathVerifier<'_> {
 
         // webpki applies name constraints only to the subjectAltName, so under a constrained CA we
         // trust the common name only if the subjectAltName lists it too.
-        let is_constrained = cas.iter().any(|ca| ca.extensions().has_name_constraints);
+        let is_constrained = cas
+            .iter()
+            .any(|ca| ca.extensions().name_constraints.is_some());
         if is_constrained && !names.common_name().is_some_and(|it| names.lists_host(it)) {
             self.check_identity(&names)?;
             names = names.without_common_names();

@@ -14,7 +14,7 @@ use rustls::pki_types::{CertificateDer, SubjectPublicKeyInfoDer};
 use thiserror::Error;
 use x509_parser::asn1_rs::{Any, FromDer, Oid, oid};
 use x509_parser::certificate::X509CertificateParser;
-use x509_parser::extensions::{self, GeneralName, X509Extension};
+use x509_parser::extensions::{self, X509Extension};
 use x509_parser::nom::Parser;
 use x509_parser::prelude::{ASN1Time, X509Certificate, X509Name, X509Version};
 
@@ -68,12 +68,11 @@ pub(crate) struct CertExtensions {
     pub(crate) basic_constraints: Option<BasicConstraints>,
     pub(crate) key_usage: Option<KeyUsage>,
     pub(crate) extended_key_usage: Option<ExtendedKeyUsage>,
-    /// Whether there is a subjectAltName extension. Its contents are parsed in [`super::names`].
-    has_alt_names: bool,
-    /// Whether there are name constraints, which are enforced by webpki.
-    pub(crate) has_name_constraints: bool,
-    /// Whether the name constraints cover directory names or URIs, which webpki always refuses.
-    pub(crate) has_unsupported_name_constraints: bool,
+    /// The GeneralName tags used in the subjectAltName, if there is one. The names themselves are
+    /// parsed in [`super::names`].
+    alt_name_forms: Option<BTreeSet<u32>>,
+    /// The encoded name constraints, which are enforced by webpki.
+    pub(crate) name_constraints: Option<Vec<u8>>,
     /// Whether a policy extension is marked critical, which webpki only tolerates in a trust
     /// anchor.
     pub(crate) has_critical_policies: bool,
@@ -314,7 +313,24 @@ impl CertExtensions {
         self.basic_constraints.is_some()
             || self.key_usage.is_some()
             || self.extended_key_usage.is_some()
-            || self.has_alt_names
+            || self.alt_name_forms.is_some()
+    }
+
+    /// Returns whether this CA constrains a form of name that `below` uses and webpki can't
+    /// compare. webpki reports that as a violation, whatever the name is.
+    pub(crate) fn has_unsupported_constraint_on(&self, below: &Self) -> bool {
+        let lists = self.name_constraints.as_deref().and_then(DerFields::of);
+        let subtrees = lists.into_iter().flatten().flat_map(DerFields::within);
+        let mut bases = subtrees.filter_map(|subtree| DerFields::within(subtree).next());
+        bases.any(|base| match base.tag().0 {
+            DNS_NAME | IP_ADDRESS => false,
+            // Every subject is a directory name.
+            DIRECTORY_NAME => true,
+            form => below
+                .alt_name_forms
+                .as_ref()
+                .is_some_and(|forms| forms.contains(&form)),
+        })
     }
 
     fn read(list: &[X509Extension<'_>]) -> Result<Self, CertificateError> {
@@ -352,10 +368,10 @@ impl CertExtensions {
                 client_auth: value.client_auth,
             });
         } else if extension.oid == SUBJECT_ALT_NAME {
-            self.has_alt_names = true;
+            let names = DerFields::of(extension.value).into_iter().flatten();
+            self.alt_name_forms = Some(names.map(|name| name.tag().0).collect());
         } else if extension.oid == NAME_CONSTRAINTS {
-            self.has_name_constraints = true;
-            self.has_unsupported_name_constraints = constrains_directory_or_uri(extension.value);
+            self.name_constraints = Some(extension.value.to_vec());
         } else if extension.oid == CERTIFICATE_POLICIES {
             self.is_publicly_trusted = has_public_policy(extension.value);
             self.has_critical_policies |= extension.critical;
@@ -373,17 +389,6 @@ impl CertExtensions {
 fn has_public_policy(value: &[u8]) -> bool {
     DerFields::of(value).into_iter().flatten().any(|policy| {
         Oid::from_der(policy.data).is_ok_and(|(_, oid)| oid.as_bytes().starts_with(PUBLIC_POLICIES))
-    })
-}
-
-fn constrains_directory_or_uri(value: &[u8]) -> bool {
-    extensions::NameConstraints::from_der(value).is_ok_and(|(_, constraints)| {
-        let lists = [
-            constraints.permitted_subtrees,
-            constraints.excluded_subtrees,
-        ];
-        let mut subtrees = lists.iter().flatten().flatten();
-        subtrees.any(|it| matches!(it.base, GeneralName::DirectoryName(_) | GeneralName::URI(_)))
     })
 }
 
@@ -452,3 +457,8 @@ const SUBJECT_ALT_NAME: Oid<'static> = oid!(2.5.29.17);
 const BASIC_CONSTRAINTS: Oid<'static> = oid!(2.5.29.19);
 const NAME_CONSTRAINTS: Oid<'static> = oid!(2.5.29.30);
 const EXTENDED_KEY_USAGE: Oid<'static> = oid!(2.5.29.37);
+
+// GeneralName tags (RFC 5280 §4.2.1.6).
+const DNS_NAME: u32 = 2;
+const DIRECTORY_NAME: u32 = 4;
+const IP_ADDRESS: u32 = 7;

@@ -28,7 +28,12 @@ impl<'a> DerFields<'a> {
     /// Reads the sequence at the start of `der`.
     pub(crate) fn of(der: &'a [u8]) -> Option<Self> {
         let (_, sequence) = Any::from_der(der).ok()?;
-        Some(Self(sequence.data))
+        Some(Self::within(sequence))
+    }
+
+    /// Reads the fields nested inside another field.
+    pub(crate) fn within(field: Any<'a>) -> Self {
+        Self(field.data)
     }
 }
 
