@@ -97,8 +97,8 @@ fn key_store_error(error: KeyStoreError) -> CertLoadErrorKind {
                 form: error.to_string(),
             }
         }
-        error => CertLoadErrorKind::BadKeyStore {
-            found: error.to_string(),
+        error => CertLoadErrorKind::UnsupportedKeyStore {
+            cause: error.to_string(),
         },
     }
 }

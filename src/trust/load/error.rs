@@ -66,7 +66,7 @@ pub enum CertLoadErrorKind {
     /// The file isn't valid PKCS#12.
     #[error("not a valid PKCS#12 file: {found}")]
     BadKeyStore {
-        /// A description of the actual format or the parse error.
+        /// A description of the actual format.
         found: String,
     },
     /// An inline value is neither PEM nor base64-encoded PEM.
@@ -186,6 +186,12 @@ pub enum CertLoadErrorKind {
         /// The key type.
         kind: String,
     },
+    /// The file is PKCS#12, but can't be decoded.
+    #[error("the file is corrupt or uses an unsupported form of PKCS#12, such as BER ({cause})")]
+    UnsupportedKeyStore {
+        /// The parse error.
+        cause: String,
+    },
     /// The passphrase doesn't decrypt the key.
     #[error("the passphrase is wrong or the key is corrupt")]
     WrongPassphrase,
@@ -222,7 +228,11 @@ impl CertLoadError {
     /// Returns advice on fixing the problem. The error message ends with the same text.
     #[must_use]
     pub fn remedy(&self) -> Option<String> {
-        if !matches!(self.kind, CertLoadErrorKind::UnsupportedEncryption { .. }) {
+        if !matches!(
+            self.kind,
+            CertLoadErrorKind::UnsupportedEncryption { .. }
+                | CertLoadErrorKind::UnsupportedKeyStore { .. }
+        ) {
             return self.kind.remedy().map(str::to_owned);
         }
         let file = self.file.as_ref()?.display();
@@ -316,7 +326,7 @@ impl CertLoadErrorKind {
         match self {
             Self::AmbiguousKey { .. } => "ambiguous-key",
             Self::BadCertificate { .. } => "bad-certificate",
-            Self::BadKeyStore { .. } => "bad-key-store",
+            Self::BadKeyStore { .. } | Self::UnsupportedKeyStore { .. } => "bad-key-store",
             Self::BadPem(_) => "bad-pem",
             Self::BadRevocation { .. } => "bad-revocation",
             Self::BadRule { .. } => "bad-rule",
@@ -382,6 +392,7 @@ impl CertLoadErrorKind {
             | Self::MissingFeature { .. }
             | Self::UnreadableFile(_)
             | Self::UnsupportedEncryption { .. }
+            | Self::UnsupportedKeyStore { .. }
             | Self::WrongPassphrase => return None,
         })
     }

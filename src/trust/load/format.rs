@@ -13,6 +13,7 @@ pub(crate) fn describe_format(bytes: &[u8]) -> String {
     let format = match bytes {
         _ if bytes.trim_ascii().is_empty() => "the file is empty",
         _ if labels.contains(&"X509 CRL") => "the file is a PEM CRL, and CRLs are not supported",
+        _ if labels.contains(&"PKCS7") || labels.contains(&"PKCS #7 SIGNED DATA") => PKCS7_PEM,
         _ if !labels.is_empty() => {
             return format!(
                 "the file is PEM containing {}, so two paths may have been swapped",
@@ -40,9 +41,11 @@ fn der_format(der: &[u8]) -> Option<&'static str> {
             "the file is a DER certificate, which `openssl x509 -inform DER` can convert to PEM",
         );
     }
-    // Windows writes PKCS#12 as BER with an indefinite length.
-    if let [0x30, 0x80, 0x02, 0x01, 0x03, ..] = der {
-        return Some(PKCS12);
+    // Some CAs deliver these formats as BER with an indefinite length.
+    match der {
+        [0x30, 0x80, 0x02, 0x01, 0x03, ..] => return Some(PKCS12),
+        [0x30, 0x80, 0x06, ..] => return Some(PKCS7_DER),
+        _ => {}
     }
     let mut fields = DerFields::of(der)?;
     let first = fields.next()?;
@@ -52,9 +55,13 @@ fn der_format(der: &[u8]) -> Option<&'static str> {
         (Tag::Integer, _) | (Tag::Sequence, Tag::OctetString) => {
             "the file is a DER private key, which `openssl pkey -inform DER` can convert to PEM"
         }
-        (Tag::Oid, _) => "the file is DER-encoded PKCS#7",
+        (Tag::Oid, _) => PKCS7_DER,
         _ => "the file contains unrecognised DER data",
     })
+}
+
+pub(crate) fn is_pkcs7(der: &[u8]) -> bool {
+    der_format(der) == Some(PKCS7_DER)
 }
 
 pub(crate) fn is_pkcs12(bytes: &[u8]) -> bool {
@@ -72,5 +79,9 @@ pub fn is_inline_pem_or_der(text: &str) -> bool {
         })
 }
 
+const PKCS7_DER: &str = "the file is a PKCS#7 bundle, which `openssl pkcs7 -print_certs -inform \
+    DER -in chain.p7b -out chain.pem` can convert";
+pub(crate) const PKCS7_PEM: &str = "the file is a PKCS#7 bundle, which `openssl pkcs7 -print_certs \
+    -in chain.p7b -out chain.pem` can convert";
 const PKCS12: &str = "the file is PKCS#12";
 const UTF16: &str = "the file is UTF-16 text, as written by some Windows programs";

@@ -155,6 +155,11 @@ impl LoadedPem {
             ParsedCertificate::from_der(&der)
         };
         read.map_err(|problem| {
+            // Microsoft's CA labels its PKCS#7 bundles as certificates.
+            if format::is_pkcs7(&der) {
+                let found = format::PKCS7_PEM.to_owned();
+                return self.error(CertLoadErrorKind::NoCertificate { found });
+            }
             self.error(CertLoadErrorKind::BadCertificate {
                 position,
                 line: block.line(),

@@ -219,3 +219,41 @@ fn pem_files_accept_escaped_newlines() {
         TlsContext::load(&options, NOW).unwrap();
     }
 }
+
+#[test]
+fn pkcs7_bundle_error_gives_conversion_command() {
+    let contents = [6, 9, 0x2a, 0x86, 0x48, 0x86, 0xf7, 13, 1, 7, 2, 0xa0, 0];
+    let der = [&[0x30, 13], &contents[..]].concat();
+    let ber = [&[0x30, 0x80], &contents[..], &[0, 0]].concat();
+    for (file, options) in [
+        (pem("PKCS7", &der).into_bytes(), "-in "),
+        (pem("CERTIFICATE", &der).into_bytes(), "-in "),
+        (der, "-inform DER"),
+        (ber, "-inform DER"),
+    ] {
+        let error = certificates_from_pem(&file).unwrap_err().to_string();
+        assert!(
+            error.contains(&format!("openssl pkcs7 -print_certs {options}")),
+            "{error}"
+        );
+    }
+}
+
+#[cfg(feature = "pkcs12")]
+#[test]
+fn ber_key_store_error_gives_conversion_command() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    fs::write(&file, [0x30, 0x80, 2, 1, 3, 0x30, 0x80, 0, 0, 0, 0]).unwrap();
+    let options = TlsConfig {
+        key_store: Some(KeyStore {
+            file: file.path().to_owned(),
+            ..KeyStore::default()
+        }),
+        ..TlsConfig::default()
+    };
+    let error = TlsContext::load(&options, NOW).unwrap_err();
+    assert!(
+        error.remedy().unwrap().contains("openssl pkcs12"),
+        "{error}"
+    );
+}
