@@ -337,11 +337,7 @@ fn csr_is_signed_for_every_usable_key() {
         ("RSA", "-sha1", "sha1WithRSAEncryption"),
         ("RSA -pkeyopt rsa_keygen_bits:1024", "", "1024-bit RSA key"),
         ("RSA-PSS", "", "rsassa-pss"),
-        (
-            "EC -pkeyopt ec_paramgen_curve:secp256k1",
-            "",
-            "1.3.132.0.10",
-        ),
+        ("EC -pkeyopt ec_paramgen_curve:secp256k1", "", "secp256k1"),
     ] {
         assert!(openssl(&format!("genpkey -algorithm {key} -out it.key")));
         for form in ["PEM", "DER"] {

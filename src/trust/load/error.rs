@@ -183,7 +183,7 @@ pub enum CertLoadErrorKind {
     /// The private key can't be used to sign TLS 1.3 handshakes.
     #[error("cannot use this {kind}")]
     UnsupportedKey {
-        /// The key type.
+        /// The key type, and why it is unusable.
         kind: String,
     },
     /// The file is PKCS#12, but can't be decoded.

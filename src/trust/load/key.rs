@@ -10,6 +10,7 @@ use std::sync::Arc;
 use rustls::crypto::aws_lc_rs::sign::any_supported_type;
 use rustls::pki_types::{PrivateKeyDer, PrivatePkcs1KeyDer, PrivatePkcs8KeyDer, PrivateSec1KeyDer};
 use rustls::sign::SigningKey;
+use x509_parser::asn1_rs::{Any, Tag};
 use zeroize::Zeroizing;
 
 use super::decrypt;
@@ -19,7 +20,7 @@ use super::input::LoadedPem;
 use super::secret::Secret;
 use crate::x509::der::DerFields;
 use crate::x509::pem::PemBlock;
-use crate::x509::signature;
+use crate::x509::signature::{CURVES, EC, ED25519, EXPLICIT_CURVE, RSA, RSA_BITS, name_of};
 
 /// A decrypted private key, still in its original format.
 type DecryptedKey = Zeroizing<PrivateKeyDer<'static>>;
@@ -88,7 +89,10 @@ pub(crate) fn parse(
     input: &LoadedPem,
     key: &PrivateKeyDer<'_>,
 ) -> Result<Arc<dyn SigningKey>, CertLoadError> {
-    any_supported_type(key).map_err(|_| unsupported(input, kind_of(key)))
+    any_supported_type(key).map_err(|_| {
+        let kind = describe_unsupported(key).unwrap_or_else(|| "corrupt key".to_owned());
+        unsupported(input, kind)
+    })
 }
 
 pub(crate) fn unsupported(input: &LoadedPem, kind: String) -> CertLoadError {
@@ -100,17 +104,51 @@ fn pkcs8(mut der: Zeroizing<Vec<u8>>) -> DecryptedKey {
     Zeroizing::new(PrivatePkcs8KeyDer::from(take(&mut *der)).into())
 }
 
-/// Describes a key by its algorithm (RFC 5208 §5).
-fn kind_of(key: &PrivateKeyDer<'_>) -> String {
-    let algorithm = match key {
-        PrivateKeyDer::Pkcs8(key) => {
-            DerFields::of(key.secret_pkcs8_der()).and_then(|mut key| key.nth(1))
+/// Describes a rejected key and what is wrong with it. Returns `None` if the key is of a supported
+/// type or can't be parsed.
+fn describe_unsupported(key: &PrivateKeyDer<'_>) -> Option<String> {
+    let mut fields = DerFields::of(key.secret_der())?;
+    match key {
+        PrivateKeyDer::Pkcs1(key) => describe_rsa(key.secret_pkcs1_der()),
+        // The curve follows the version and the secret (RFC 5915 §3).
+        PrivateKeyDer::Sec1(_) => describe_curve(&DerFields::within(fields.nth(2)?).next()?),
+        // PKCS#8 consists of a version, an algorithm and the key (RFC 5208 §5).
+        _ => {
+            let mut algorithm = DerFields::within(fields.nth(1)?);
+            match algorithm.next()?.oid().ok()? {
+                oid if oid == RSA => describe_rsa(fields.next()?.data),
+                oid if oid == EC => describe_curve(&algorithm.next()?),
+                oid if oid == ED25519 => None,
+                oid => Some(format!(
+                    "key, whose algorithm ({}) is not supported",
+                    name_of(&oid)
+                )),
+            }
         }
-        PrivateKeyDer::Pkcs1(_) => return "RSA key".to_owned(),
-        _ => return "EC key".to_owned(),
+    }
+}
+
+fn describe_rsa(pkcs1: &[u8]) -> Option<String> {
+    let modulus = DerFields::of(pkcs1)?.nth(1)?.data;
+    let bits = 8 * modulus.len() - modulus.first()?.leading_zeros() as usize;
+    let size = if bits < *RSA_BITS.start() {
+        "short"
+    } else {
+        "long"
     };
-    algorithm.map_or_else(
-        || "corrupt key".to_owned(),
-        |algorithm| format!("{} key", signature::algorithm_name(algorithm.data)),
-    )
+    (!RSA_BITS.contains(&bits)).then(|| format!("{bits}-bit RSA key, which is too {size}"))
+}
+
+fn describe_curve(parameters: &Any<'_>) -> Option<String> {
+    if parameters.tag() == Tag::Sequence {
+        return Some(EXPLICIT_CURVE.to_owned());
+    }
+    let curve = parameters
+        .as_oid()
+        .ok()
+        .filter(|curve| !CURVES.contains(curve))?;
+    Some(format!(
+        "EC key, whose curve ({}) is not supported",
+        name_of(&curve)
+    ))
 }

@@ -177,7 +177,24 @@ fn load_error_names_actual_file_format() {
 fn unusable_key_error_states_reason() {
     let (chain, _) = own();
     let legacy = "-----BEGIN RSA PRIVATE KEY-----\nProc-Type: 4,ENCRYPTED\n\nAAEC\n-----END RSA PRIVATE KEY-----\n";
+    let corpus = phalanx_test_support::repository().join("tests/certs/corpus/keys");
+    let read = |name| fs::read_to_string(corpus.join(name)).unwrap();
+    let p224 = [
+        0x30, 15, 2, 1, 1, 4, 1, 7, 0xa0, 7, 6, 5, 0x2b, 0x81, 4, 0, 33,
+    ];
     for (key, reason, text) in [
+        (
+            read("rsa1024.key"),
+            "unsupported-key",
+            "1024-bit RSA key, which is too short",
+        ),
+        (read("k256.key"), "unsupported-key", "curve (secp256k1)"),
+        (read("ed448.key"), "unsupported-key", "algorithm (ed448)"),
+        (
+            pem("EC PRIVATE KEY", &p224),
+            "unsupported-key",
+            "curve (P-224)",
+        ),
         (legacy.to_owned(), "encrypted-key", "set privateKeyPassword"),
         (pem("DSA PRIVATE KEY", &[0]), "unsupported-key", "DSA"),
         (

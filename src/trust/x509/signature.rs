@@ -186,10 +186,12 @@ pub(crate) fn algorithm_name(identifier: &[u8]) -> String {
 }
 
 /// Returns an OID's short name, falling back to dotted notation.
-fn name_of(oid: &Oid<'_>) -> String {
-    oid_registry()
-        .get(oid)
-        .map_or_else(|| oid.to_id_string(), |entry| entry.sn().to_owned())
+pub(crate) fn name_of(oid: &Oid<'_>) -> String {
+    let curve = UNSUPPORTED_CURVES.iter().find(|(curve, _)| curve == oid);
+    curve
+        .map(|(_, name)| *name)
+        .or_else(|| oid_registry().get(oid).map(|entry| entry.sn()))
+        .map_or_else(|| oid.to_id_string(), str::to_owned)
 }
 
 /// The TLS 1.3 schemes used for signed identities, one per key type.
@@ -201,14 +203,21 @@ pub(crate) const TLS13_SCHEMES: [SignatureScheme; 5] = [
     SignatureScheme::RSA_PSS_SHA256,
 ];
 /// The RSA key sizes that the provider supports.
-const RSA_BITS: RangeInclusive<usize> = 2048..=8192;
-const EXPLICIT_CURVE: &str = "EC key with explicit parameters instead of a named curve";
-const RSA: Oid<'static> = oid!(1.2.840.113549.1.1.1);
-const EC: Oid<'static> = oid!(1.2.840.10045.2.1);
-const ED25519: Oid<'static> = oid!(1.3.101.112);
+pub(crate) const RSA_BITS: RangeInclusive<usize> = 2048..=8192;
+pub(crate) const EXPLICIT_CURVE: &str = "EC key with explicit parameters instead of a named curve";
+pub(crate) const RSA: Oid<'static> = oid!(1.2.840.113549.1.1.1);
+pub(crate) const EC: Oid<'static> = oid!(1.2.840.10045.2.1);
+pub(crate) const ED25519: Oid<'static> = oid!(1.3.101.112);
 /// P-256, P-384 and P-521.
-const CURVES: [Oid<'static>; 3] = [
+pub(crate) const CURVES: [Oid<'static>; 3] = [
     oid!(1.2.840.10045.3.1.7),
     oid!(1.3.132.0.34),
     oid!(1.3.132.0.35),
+];
+/// Common curves that x509-parser has no name for.
+static UNSUPPORTED_CURVES: [(Oid<'static>, &str); 4] = [
+    (oid!(1.2.840.10045.3.1.1), "P-192"),
+    (oid!(1.3.132.0.33), "P-224"),
+    (oid!(1.3.132.0.10), "secp256k1"),
+    (oid!(1.3.36.3.3.2.8.1.1.7), "brainpoolP256r1"),
 ];
