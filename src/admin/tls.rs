@@ -31,20 +31,23 @@ pub(super) struct AdminCertificate {
 }
 
 impl AdminCertificate {
-    /// Loads the certificate from its files.
+    /// Loads the certificate from its files, adding any non-fatal problems to `warnings`.
     ///
     /// # Errors
     ///
     /// Returns [`CertLoadError`] in the same cases as for the cluster's certificate.
-    pub(super) fn load(tls: &AdminTlsConfig) -> Result<Self, CertLoadError> {
+    pub(super) fn load(
+        tls: &AdminTlsConfig,
+        warnings: &mut Vec<String>,
+    ) -> Result<Self, CertLoadError> {
         let options = tls.trust.clone();
         let now = wall_clock();
         let clients = tls.clients.clone();
         watched_files(&options, clients.as_ref()).check_no_pipes()?;
-        let (trust, warnings) = TlsContext::load(&options, now)?;
+        let (trust, found) = TlsContext::load(&options, now)?;
         let server_config = build_server_config(&trust, clients.as_ref())?;
-        for warning in warnings.iter().filter(|warning| !warning.is_about_peers()) {
-            tracing::warn!("management port: {warning}");
+        for warning in found.iter().filter(|warning| !warning.is_about_peers()) {
+            warnings.push(format!("management port: {warning}"));
         }
         let info = trust
             .chain()

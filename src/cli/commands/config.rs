@@ -6,7 +6,7 @@ use clap::{Subcommand, ValueEnum};
 use serde::Serialize;
 
 use crate::client::block_on;
-use crate::daemon::log::{self, WarningCollector};
+use crate::daemon::log;
 use crate::daemon::start_failure::{from_admin_error, from_start_error};
 use crate::settings::SettingArgs;
 use crate::term::error::ErrorReport;
@@ -151,33 +151,24 @@ fn check(
 
 /// Looks for further errors and warnings in settings that loaded successfully.
 ///
-/// Unless `settings_only` is set, this runs the real startup checks and captures their log output,
-/// so it reports the same warnings as starting the node would.
+/// Unless `settings_only` is set, this runs the real startup checks, so it reports the same
+/// warnings as starting the node would.
 fn findings(
     role: Role,
     mut loaded: LoadedConfig,
     settings_only: bool,
 ) -> (Vec<ErrorReport>, Vec<String>) {
-    let log = WarningCollector::install();
-    let mut errors = Vec::new();
-    let mut plaintext = None;
-    if settings_only {
-        plaintext = loaded.node.plaintext_warning();
+    let (errors, startup_warnings) = if settings_only {
+        (Vec::new(), Vec::from_iter(loaded.node.plaintext_warning()))
     } else {
         loaded.warnings.extend(unresolved_advertised_host(&loaded));
-        errors = block_on(start_errors(role, &loaded));
-    }
+        block_on(check_startup(role, &loaded))
+    };
     // Startup stops at the first missing file, so warn about any others.
     let is_reported = |key: &SettingKey| errors.iter().any(|it| it.to_string().contains(&key.path));
     let mut missing = loaded.missing_files();
     missing.retain(|file| !file.setting.is_some_and(is_reported));
-    let warnings = [
-        lines(&loaded.warnings),
-        lines(&missing),
-        Vec::from_iter(plaintext),
-        log.lines().clone(),
-    ]
-    .concat();
+    let warnings = [lines(&loaded.warnings), lines(&missing), startup_warnings].concat();
     (errors, warnings)
 }
 
@@ -185,18 +176,21 @@ fn lines(diagnostics: &[Diagnostic]) -> Vec<String> {
     diagnostics.iter().map(Diagnostic::to_string).collect()
 }
 
-/// Returns the errors that would prevent the logger, the node or its management port from starting.
-async fn start_errors(role: Role, loaded: &LoadedConfig) -> Vec<ErrorReport> {
+/// Returns the errors and warnings from preparing the logger, the node and its management port.
+async fn check_startup(role: Role, loaded: &LoadedConfig) -> (Vec<ErrorReport>, Vec<String>) {
     let mut errors = Vec::from_iter(log::filter(None).err().map(ErrorReport::from));
-    if let Err(error) = loaded.node.check().await {
-        errors.push(from_start_error(&error, role, &loaded.settings).report);
+    let mut warnings = Vec::new();
+    match loaded.node.check().await {
+        Ok(found) => warnings.extend(found),
+        Err(error) => errors.push(from_start_error(&error, role, &loaded.settings).report),
     }
-    if let Some(admin) = &loaded.admin
-        && let Err(error) = AdminServer::check(admin).await
-    {
-        errors.push(from_admin_error(&error, &loaded.settings).report);
+    if let Some(admin) = &loaded.admin {
+        match AdminServer::check(admin).await {
+            Ok(found) => warnings.extend(found),
+            Err(error) => errors.push(from_admin_error(&error, &loaded.settings).report),
+        }
     }
-    errors
+    (errors, warnings)
 }
 
 /// Returns a warning if the advertised host doesn't resolve. This isn't an error, since the node

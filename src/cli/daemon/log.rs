@@ -3,19 +3,17 @@
 use std::backtrace::{Backtrace, BacktraceStatus};
 use std::error::Error;
 use std::fmt::Debug;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::{env, io, panic};
 
 use clap::ValueEnum;
 use serde_json::{Value, json};
 use tracing::field::{Field, Visit};
-use tracing::{Event, Subscriber};
 use tracing_subscriber::field::{RecordFields, VisitOutput};
 use tracing_subscriber::filter::{LevelFilter, Targets};
 use tracing_subscriber::fmt::FormatFields;
 use tracing_subscriber::fmt::format::{DefaultVisitor, Writer};
 use tracing_subscriber::fmt::time::FormatTime;
-use tracing_subscriber::layer::{Context, Layer, SubscriberExt};
+use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{fmt, registry};
 
@@ -123,36 +121,6 @@ impl Logger {
         fields["level"] = json!(level);
         fields["message"] = json!(text);
         self.stream.write_line(fields);
-    }
-}
-
-/// Captures logged warnings so that a command can print them in its own format.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct WarningCollector(Arc<Mutex<Vec<String>>>);
-
-impl WarningCollector {
-    /// Installs a new collector as the global subscriber.
-    pub(crate) fn install() -> Self {
-        let collector = Self::default();
-        registry()
-            .with(LevelFilter::WARN)
-            .with(collector.clone())
-            .init();
-        collector
-    }
-
-    /// Returns the warnings collected so far.
-    pub(crate) fn lines(&self) -> MutexGuard<'_, Vec<String>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
-impl<S: Subscriber> Layer<S> for WarningCollector {
-    fn on_event(&self, event: &Event<'_>, _: Context<'_, S>) {
-        let mut line = String::new();
-        // Writing to a `String` can't fail.
-        let _ = HumanLogFormatter.format_fields(Writer::new(&mut line), event);
-        self.lines().push(line);
     }
 }
 

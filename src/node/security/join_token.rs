@@ -79,14 +79,18 @@ pub enum TokenLoadError {
 phalanx_time::debug_as_text! { TokenLoadError; }
 
 impl JoinTokenSource {
-    /// Reads the token, warning if it is easy to guess.
+    /// Reads the token, adding to `warnings` if it is easy to guess.
     #[doc(hidden)]
-    pub fn load(&self, name: &str) -> Result<JoinToken, TokenLoadError> {
+    pub fn load(
+        &self,
+        name: &str,
+        warnings: &mut Vec<String>,
+    ) -> Result<JoinToken, TokenLoadError> {
         let token = self.read()?;
         if let Some(weakness) = token.expose().find_map(weakness) {
-            tracing::warn!(
+            warnings.push(format!(
                 "{name} is easy to guess: {weakness}; generate one with `openssl rand -hex 32`"
-            );
+            ));
         }
         Ok(token)
     }

@@ -36,7 +36,7 @@ use phalanx_protocol::crypto::RngSeed;
 use phalanx_protocol::membership::{
     AddressStatus, EnvironmentChange, LocalMemberConfig, Membership, MembershipOptions,
 };
-use phalanx_trust::{CertLoadError, PeerClaims, TlsContext, VerifyError};
+use phalanx_trust::{CertLoadError, CertLoadErrorKind, PeerClaims, TlsContext, VerifyError};
 
 const COMMANDS_MAX: usize = 8;
 
@@ -107,6 +107,8 @@ impl NodeConfig {
     /// names, but contacts no other node. It binds free ports instead of the configured ones, so it
     /// also works while a node with these settings is running.
     ///
+    /// Returns the warnings that the node would log at startup.
+    ///
     /// # Errors
     ///
     /// Returns the same errors as [`Node::start`].
@@ -117,19 +119,20 @@ impl NodeConfig {
     /// # use phalanx_node as phalanx;
     /// # async fn example(builder: phalanx::NodeBuilder) -> Result<(), Box<dyn std::error::Error>> {
     /// # let config = builder.config()?;
-    /// config.check().await?;
-    /// println!("the configuration is valid");
+    /// for warning in config.check().await? {
+    ///     eprintln!("warning: {warning}");
+    /// }
     /// # Ok(())
     /// # }
     /// # phalanx_node::doctest::with_builder(example);
     /// ```
-    pub async fn check(&self) -> Result<(), StartError> {
+    pub async fn check(&self) -> Result<Vec<String>, StartError> {
         let config = Self {
             bind_port: 0,
             quic_port: None,
             ..self.clone()
         };
-        prepare(config).await.map(drop)
+        Ok(prepare(config).await?.warnings)
     }
 }
 
@@ -146,6 +149,8 @@ pub(crate) struct BoundSockets {
     pub(crate) address: AddressWatcher,
     pub(crate) dial_config: DialConfig,
     pub(crate) options: MembershipOptions,
+    /// Problems that don't prevent the node from starting.
+    pub(crate) warnings: Vec<String>,
 }
 
 /// Loads the files, binds the sockets and chooses the address to advertise.
@@ -156,10 +161,11 @@ pub(crate) async fn prepare(mut config: NodeConfig) -> Result<BoundSockets, Star
         config.member_id = Some(random_id(&*runtime, config.role)?);
     }
     let clock = NodeClock::start(Arc::clone(&runtime));
-    let (tls, files_sha256) = load_tls(&config, &clock).await?;
+    let mut warnings = Vec::new();
+    let (tls, files_sha256) = load_tls(&config, &clock, &mut warnings).await?;
     let token = config.token.as_ref();
     let token = token
-        .map(|token| token.load("the join token"))
+        .map(|token| token.load("the join token", &mut warnings))
         .transpose()?;
     let seed = RngSeed::new(runtime.random_bytes().map_err(StartError::Entropy)?);
     let bind = resolve_bind(&*runtime, &config).await?;
@@ -174,13 +180,12 @@ pub(crate) async fn prepare(mut config: NodeConfig) -> Result<BoundSockets, Star
         addr: bind,
         source,
     })?;
-    if let Some(warning) = config.plaintext_warning() {
-        tracing::warn!("{warning}");
-    }
-    let address = AddressWatcher::new(&config, &listener, bound, clock.clone()).await?;
+    warnings.extend(config.plaintext_warning());
+    let (address, warning) = AddressWatcher::new(&config, &listener, bound, clock.clone()).await?;
+    warnings.extend(warning);
     let advertised = address.addr();
     if let Some(tls) = &tls {
-        warn_if_identity_mismatch(tls, &config, advertised.ip());
+        warnings.extend(identity_warning(tls, &config, advertised.ip()));
     }
     let quic = bind_quic(&config, bound, tls.as_ref())?;
     let dial_config = DialConfig {
@@ -206,6 +211,7 @@ pub(crate) async fn prepare(mut config: NodeConfig) -> Result<BoundSockets, Star
         address,
         dial_config,
         options,
+        warnings,
     })
 }
 
@@ -255,7 +261,11 @@ pub(crate) fn assemble(config: &NodeConfig, resources: BoundSockets) -> (Node, D
         address,
         dial_config,
         options,
+        warnings,
     } = resources;
+    for warning in warnings {
+        tracing::warn!("{warning}");
+    }
     let LocalMemberConfig { id, advertised, .. } = &options.local;
     let token = token.zip(options.token.clone());
     let work = WorkTracker::default();
@@ -362,6 +372,7 @@ fn bind_quic(
 async fn load_tls(
     config: &NodeConfig,
     clock: &NodeClock,
+    warnings: &mut Vec<String>,
 ) -> Result<(Option<TlsContext>, Option<[u8; 32]>), StartError> {
     let files = match &config.tls {
         None => return Ok((None, None)),
@@ -369,12 +380,12 @@ async fn load_tls(
         Some(TlsSource::Files(files)) => files,
     };
     files.check_no_pipes()?;
-    let (tls, warnings, contents) = loop {
+    let (tls, tls_warnings, contents) = loop {
         let contents = files.contents_sha256();
         match TlsContext::load(files, clock.wall()) {
             Ok((tls, warnings)) => break (tls, warnings, contents),
             // The files may be in the middle of being replaced, one at a time.
-            Err(error) if error.reason() == "key-mismatch" => {
+            Err(error) if matches!(error.kind, CertLoadErrorKind::KeyMismatch { .. }) => {
                 sleep(DEBOUNCE_DELAY).await;
                 if files.contents_sha256() == contents {
                     return Err(error.into());
@@ -384,9 +395,7 @@ async fn load_tls(
         }
     };
     tls.check_not_revoked().map_err(CertLoadError::unusable)?;
-    for warning in warnings {
-        tracing::warn!("{warning}");
-    }
+    warnings.extend(tls_warnings.iter().map(ToString::to_string));
     if !files.peer_identity.binds_ids() {
         tracing::info!(
             "any trusted peer can claim a free id; see peerIdentity (peer_identity in Rust)"
@@ -397,7 +406,7 @@ async fn load_tls(
 
 /// Warns if identically configured nodes would refuse this node because its certificate doesn't
 /// match its advertised host or the identity rules.
-fn warn_if_identity_mismatch(tls: &TlsContext, config: &NodeConfig, advertised: IpAddr) {
+fn identity_warning(tls: &TlsContext, config: &NodeConfig, advertised: IpAddr) -> Option<String> {
     let host = config.advertised_host.clone();
     let hosts = [host.unwrap_or_else(|| advertised.to_string())];
     let claim = PeerClaims {
@@ -405,7 +414,7 @@ fn warn_if_identity_mismatch(tls: &TlsContext, config: &NodeConfig, advertised: 
         hosts: &hosts,
     };
     let remedy = match tls.authorize_self(&claim) {
-        Ok(()) => return,
+        Ok(()) => return None,
         Err(error @ VerifyError::HostMismatch { .. }) => (
             error,
             "set advertisedHost (advertised_host in Rust) to a name in the certificate, or issue a \
@@ -418,7 +427,9 @@ fn warn_if_identity_mismatch(tls: &TlsContext, config: &NodeConfig, advertised: 
         ),
     };
     let (error, remedy) = remedy;
-    tracing::warn!("nodes with the same settings will refuse this node: {error}; {remedy}");
+    Some(format!(
+        "nodes with the same settings will refuse this node: {error}; {remedy}"
+    ))
 }
 
 async fn resolve_bind(
