@@ -11,11 +11,12 @@ use crate::load::error::{CertLoadError, CertSource};
 use crate::load::format::is_pkcs12;
 use crate::load::input::LoadedPem;
 use crate::store::credentials::{presented_chain, read_pair};
+use crate::store::lint::peer_refusals;
 use crate::verify::anchor_origin::AnchorOrigin;
 use crate::verify::error::VerifyError;
-use crate::verify::identity::IdentityRules;
-use crate::verify::path::{check_end_entity, check_issuer};
-use crate::verify::truststore::{Truststore, check_anchor_ca, is_self_signed};
+use crate::verify::identity::{IdentityRules, PeerClaims};
+use crate::verify::path::check_dates;
+use crate::verify::truststore::{Truststore, check_anchor_ca};
 use crate::x509::certificate::ParsedCertificate;
 use crate::x509::fingerprint::Fingerprint;
 use crate::x509::names::CertNames;
@@ -66,9 +67,9 @@ pub struct CertFileInspection {
     /// The chain that a node using this file would present.
     pub presented: Vec<CertificateDer<'static>>,
     /// Why other nodes using this file would refuse its first certificate.
-    ///
-    /// This is `None` if they would accept it or if it is a CA certificate.
     pub error: Option<VerifyError>,
+    /// Whether the first certificate is a CA that can't sign handshakes. Only its dates are checked.
+    pub is_ca_only: bool,
 }
 
 impl CertFileInspection {
@@ -102,6 +103,7 @@ impl CertFileInspection {
             infos: certificates.iter().map(CertificateInfo::new).collect(),
             presented: presented_chain(&certificates),
             error: verify_leaf(&certificates, now).err(),
+            is_ca_only: is_ca_only(&certificates[0]),
             certificates: certificates.iter().map(|one| one.der().clone()).collect(),
         })
     }
@@ -110,17 +112,36 @@ impl CertFileInspection {
 /// Verifies the first certificate, using the file itself as the truststore.
 fn verify_leaf(certificates: &[ParsedCertificate], now: Timestamp) -> Result<(), VerifyError> {
     let own = &certificates[0];
-    if check_anchor_ca(own).is_ok() {
-        return Ok(());
-    }
-    check_end_entity(own, PeerRole::Server, now)?;
-    // A lone certificate's CA must be listed elsewhere, so its issuer can't be checked here.
-    if certificates.len() == 1 || is_self_signed(own) {
-        return Ok(());
+    if is_ca_only(own) {
+        return check_dates(own, now);
     }
     let mut truststore = Truststore::new(IdentityRules::default(), Vec::new());
     truststore.add(certificates.iter().cloned(), AnchorOrigin::ChainFile);
-    check_issuer(&truststore, own, now)
+    let refusals = peer_refusals(
+        &truststore,
+        own,
+        &[PeerRole::Server],
+        &PeerClaims::default(),
+        now,
+    );
+    match refusals.into_iter().next() {
+        // A lone certificate's CA must be listed elsewhere, so only the algorithm can be checked.
+        Some(VerifyError::UnknownIssuer { subject, .. }) if certificates.len() == 1 => {
+            match signature::unusable_algorithm(own.signed()) {
+                Some(algorithm) if !own.is_self_issued() => {
+                    Err(VerifyError::WeakSignature { subject, algorithm })
+                }
+                _ => Ok(()),
+            }
+        }
+        Some(refusal) => Err(refusal),
+        None => Ok(()),
+    }
+}
+
+fn is_ca_only(certificate: &ParsedCertificate) -> bool {
+    let usage = certificate.extensions().key_usage;
+    check_anchor_ca(certificate).is_ok() && usage.is_some_and(|usage| !usage.digital_signature)
 }
 
 impl CertificateInfo {

@@ -36,7 +36,7 @@ use phalanx_protocol::crypto::RngSeed;
 use phalanx_protocol::membership::{
     AddressStatus, EnvironmentChange, LocalMemberConfig, Membership, MembershipOptions,
 };
-use phalanx_trust::{CertLoadError, CertLoadErrorKind, PeerClaims, TlsContext, VerifyError};
+use phalanx_trust::{CertLoadError, CertLoadErrorKind, PeerClaims, TlsContext};
 
 const COMMANDS_MAX: usize = 8;
 
@@ -413,23 +413,7 @@ fn identity_warning(tls: &TlsContext, config: &NodeConfig, advertised: IpAddr) -
         member_id: config.member_id.as_ref().map(MemberId::as_str),
         hosts: &hosts,
     };
-    let remedy = match tls.authorize_self(&claim) {
-        Ok(()) => return None,
-        Err(error @ VerifyError::HostMismatch { .. }) => (
-            error,
-            "set advertisedHost (advertised_host in Rust) to a name in the certificate, or issue a \
-             new certificate",
-        ),
-        Err(error) => (
-            error,
-            "add a matching rule to peerIdentity (peer_identity in Rust), or issue a new \
-             certificate",
-        ),
-    };
-    let (error, remedy) = remedy;
-    Some(format!(
-        "nodes with the same settings will refuse this node: {error}; {remedy}"
-    ))
+    Some(tls.claims_warning(&claim)?.to_string())
 }
 
 async fn resolve_bind(

@@ -175,7 +175,6 @@ impl TlsContext {
         }
         lint::check_supported(&truststore, credentials.leaf(), now)
             .map_err(|cause| inputs.chain.error(CertLoadErrorKind::Unusable(cause)))?;
-        warnings.extend(lint::own_issuer_warnings(&credentials, &truststore, now));
         warnings.extend(lint::development_warning(&truststore));
         warnings.extend(lint::expiry_warnings(&credentials, &truststore, now));
         let inner = Arc::new(TlsContextInner {
@@ -188,8 +187,13 @@ impl TlsContext {
             random: None,
         });
         let context = Self { inner };
-        let own = context.check_not_revoked().err();
-        warnings.extend(own.map(TlsWarning::Revoked));
+        match context.check_not_revoked() {
+            Ok(()) => {
+                let refusals = context.peer_refusals(&PeerClaims::default(), now);
+                warnings.extend(refusals.into_iter().map(TlsWarning::from_refusal));
+            }
+            Err(cause) => warnings.push(TlsWarning::Revoked(cause)),
+        }
         Ok((context, warnings))
     }
 
@@ -314,7 +318,13 @@ impl TlsContext {
         let leaf = self.inner.credentials.leaf();
         now > self.path_not_after()
             && matches!(
-                path::check_issuer(&self.inner.truststore, leaf, now),
+                path::check_issuer(
+                    &self.inner.truststore,
+                    leaf,
+                    PeerRole::Server,
+                    &PeerClaims::default(),
+                    now
+                ),
                 Err(VerifyError::Expired { .. })
             )
     }
@@ -523,17 +533,26 @@ impl TlsContext {
         verified.map(|verified| verified.peer)
     }
 
-    /// Checks the node's own certificate and `claims` against its identity rules.
+    /// Returns a warning if peers with the same rules would refuse this node because of `claims`.
     ///
-    /// # Errors
-    ///
-    /// Returns a [`VerifyError`] if a peer with the same rules would refuse this node.
-    pub fn authorize_self(&self, claims: &PeerClaims<'_>) -> Result<(), VerifyError> {
+    /// Problems that don't depend on the claims are reported by [`TlsContext::load`].
+    #[must_use]
+    pub fn claims_warning(&self, claims: &PeerClaims<'_>) -> Option<TlsWarning> {
+        let now = self.now();
+        let reported = self.peer_refusals(&PeerClaims::default(), now);
+        self.peer_refusals(claims, now)
+            .into_iter()
+            .find(|refusal| !reported.contains(refusal))
+            .map(TlsWarning::from_refusal)
+    }
+
+    fn peer_refusals(&self, claims: &PeerClaims<'_>, now: Timestamp) -> Vec<VerifyError> {
+        let roles: &[PeerRole] = match self.inner.client_auth {
+            ClientAuth::None => &[PeerRole::Server],
+            ClientAuth::Optional | ClientAuth::Required => &[PeerRole::Server, PeerRole::Client],
+        };
         let leaf = self.inner.credentials.leaf();
-        let subject = leaf.subject().to_string();
-        let names = CertNames::of(leaf.der());
-        let rules = self.inner.truststore.identity();
-        rules.authorize(&subject, &names, claims)
+        lint::peer_refusals(&self.inner.truststore, leaf, roles, claims, now)
     }
 
     /// Parses a prospective chain file so that it can be tested before it replaces the current one.

@@ -409,13 +409,23 @@ const fn refusing_peers(cause: &VerifyError) -> &'static str {
 
 /// Returns the remedy for a problem with the node's own certificate, unless the message already
 /// includes one.
-const fn own_certificate_remedy(cause: &VerifyError) -> Option<&'static str> {
+pub(crate) const fn own_certificate_remedy(cause: &VerifyError) -> Option<&'static str> {
     Some(match cause {
         VerifyError::Unsupported { .. } => {
             "if all nodes share this certificate, you can add it to trustedCertificatesPath \
              (trusted_certificates in Rust) instead"
         }
         VerifyError::Expired { .. } => "renew the certificate, or correct the clock if it is wrong",
+        VerifyError::HostMismatch { .. } => {
+            "set advertisedHost to a name in the certificate, or issue a new certificate"
+        }
+        VerifyError::IdentityMismatch { .. } => {
+            "add a matching rule to peerIdentity, or issue a new certificate"
+        }
+        VerifyError::NameConstraint { .. } => "reissue it with only the names that the CA permits",
+        VerifyError::NotCa { .. } => {
+            "reissue the issuer's certificate with CA:TRUE and keyCertSign, or use another CA"
+        }
         VerifyError::NotYetValid { .. } => {
             "correct the clock, or wait until the certificate is valid"
         }

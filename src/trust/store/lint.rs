@@ -4,10 +4,11 @@ use super::credentials::NodeCredentials;
 use super::warning::TlsWarning;
 use crate::verify::anchor_origin::AnchorOrigin;
 use crate::verify::error::VerifyError;
-use crate::verify::identity::IdentityRules;
-use crate::verify::path::check_issuer;
+use crate::verify::identity::{IdentityRules, PeerClaims};
+use crate::verify::path::{check_issuer, verify};
 use crate::verify::truststore::{Truststore, is_self_signed};
 use crate::x509::certificate::ParsedCertificate;
+use crate::x509::peer_role::PeerRole;
 use crate::x509::signature;
 use phalanx_time::Timestamp;
 
@@ -18,10 +19,51 @@ pub(crate) fn lists_issuer(
     now: Timestamp,
 ) -> bool {
     let is_unlisted = matches!(
-        check_issuer(truststore, leaf, now),
+        check_issuer(
+            truststore,
+            leaf,
+            PeerRole::Server,
+            &PeerClaims::default(),
+            now
+        ),
         Err(VerifyError::UnknownIssuer { .. } | VerifyError::BadSignature { .. })
     );
     is_self_signed(leaf) || !is_unlisted
+}
+
+/// Returns the distinct reasons why a peer with the same CAs and rules would refuse the node's own
+/// certificate in any of `roles`.
+pub(crate) fn peer_refusals(
+    truststore: &Truststore,
+    leaf: &ParsedCertificate,
+    roles: &[PeerRole],
+    claims: &PeerClaims<'_>,
+    now: Timestamp,
+) -> Vec<VerifyError> {
+    // A certificate that peers list directly needs no path, and self-signed certificates always
+    // have to be listed. The leaf is always in our own chain file, so we only assume that peers
+    // list it if it is also in the trusted certificates file.
+    let is_shared = (truststore.find_by_der(leaf.der()))
+        .any(|listed| listed.origin() == AnchorOrigin::TrustedCertificates);
+    let needs_path = !is_shared && !is_self_signed(leaf);
+    let mut refusals = Vec::new();
+    for &role in roles {
+        let of_leaf = verify(
+            truststore,
+            std::slice::from_ref(leaf.der()),
+            role,
+            claims,
+            now,
+        )
+        .err();
+        let of_path = needs_path.then(|| check_issuer(truststore, leaf, role, claims, now).err());
+        for refusal in of_leaf.into_iter().chain(of_path.flatten()) {
+            if !refusals.contains(&refusal) {
+                refusals.push(refusal);
+            }
+        }
+    }
+    refusals
 }
 
 /// Fails if nodes with the same CAs would refuse the node's own certificate as unsupported.
@@ -30,37 +72,16 @@ pub(crate) fn check_supported(
     leaf: &ParsedCertificate,
     now: Timestamp,
 ) -> Result<(), VerifyError> {
-    // A certificate that peers list directly needs no path, and self-signed certificates always
-    // have to be listed. The leaf is always in our own chain file, so we only assume that peers
-    // list it if it is also in the trusted certificates file.
-    let is_shared = (truststore.find_by_der(leaf.der()))
-        .any(|listed| listed.origin() == AnchorOrigin::TrustedCertificates);
-    match check_issuer(truststore, leaf, now) {
-        Err(error @ VerifyError::Unsupported { .. }) if !is_shared && !is_self_signed(leaf) => {
-            Err(error)
-        }
-        _ => Ok(()),
-    }
-}
-
-/// Warns about problems that identically configured peers would have with the node's certificate.
-pub(crate) fn own_issuer_warnings(
-    credentials: &NodeCredentials,
-    truststore: &Truststore,
-    now: Timestamp,
-) -> Vec<TlsWarning> {
-    let leaf = credentials.leaf();
-    let is_unlisted = !lists_issuer(truststore, leaf, now);
-    let unlisted = is_unlisted.then(|| TlsWarning::OwnIssuerNotListed {
-        issuer: leaf.issuer().to_string(),
-    });
-    let is_public = leaf.extensions().is_publicly_trusted
-        && truststore.identity().is_empty()
-        && !truststore.has_contact_point_host(leaf.der());
-    let public = is_public.then(|| TlsWarning::OwnCertificatePubliclyTrusted {
-        subject: leaf.subject().to_string(),
-    });
-    unlisted.into_iter().chain(public).collect()
+    peer_refusals(
+        truststore,
+        leaf,
+        &[PeerRole::Server],
+        &PeerClaims::default(),
+        now,
+    )
+    .into_iter()
+    .find(|refusal| matches!(refusal, VerifyError::Unsupported { .. }))
+    .map_or(Ok(()), Err)
 }
 
 pub(crate) fn rule_warnings(rules: &IdentityRules) -> Vec<TlsWarning> {

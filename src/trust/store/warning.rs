@@ -4,7 +4,7 @@ use std::fmt;
 
 use thiserror::Error;
 
-use crate::load::error::PERMISSIONS_HINT;
+use crate::load::error::{PERMISSIONS_HINT, own_certificate_remedy};
 use crate::verify::anchor_origin::AnchorOrigin;
 use crate::verify::error::VerifyError;
 use phalanx_time::{Timestamp, UtcDateTime};
@@ -96,6 +96,16 @@ pub enum TlsWarning {
         /// The certificate's subject.
         subject: String,
     },
+    /// Peers would refuse the node's certificate for a reason that no other variant covers.
+    #[error(
+        "nodes with the same settings will refuse this node{}: {cause}{}",
+        sharing_exception(.cause),
+        own_certificate_remedy(.cause).map(|remedy| format!("; {remedy}")).unwrap_or_default()
+    )]
+    OwnCertificateRefused {
+        /// The error that peers would report.
+        cause: VerifyError,
+    },
     /// The node doesn't trust the CA that issued its own certificate.
     #[error(
         "this node does not trust its own issuer, {issuer}, so it will refuse other nodes with \
@@ -137,6 +147,19 @@ pub enum TlsWarning {
 }
 
 impl TlsWarning {
+    /// Describes why peers would refuse the node's own certificate.
+    pub(crate) fn from_refusal(cause: VerifyError) -> Self {
+        match cause {
+            VerifyError::BadSignature { issuer, .. }
+            | VerifyError::UnknownIssuer { issuer, .. } => Self::OwnIssuerNotListed { issuer },
+            VerifyError::NameMismatch { subject, .. } => {
+                Self::OwnCertificatePubliclyTrusted { subject }
+            }
+            VerifyError::Revoked { .. } => Self::Revoked(cause),
+            _ => Self::OwnCertificateRefused { cause },
+        }
+    }
+
     /// Returns whether the warning is about nodes verifying each other.
     ///
     /// Such warnings can be ignored if the certificate is only being presented to clients, as on
@@ -146,11 +169,20 @@ impl TlsWarning {
         matches!(
             self,
             Self::OwnCertificatePubliclyTrusted { .. }
+                | Self::OwnCertificateRefused { .. }
                 | Self::OwnIssuerNotListed { .. }
                 | Self::PubliclySignedAnchors { .. }
                 | Self::SystemRootsSkipped { .. }
                 | Self::SystemRootsUsed { .. }
         )
+    }
+}
+
+/// Peers that list a certificate don't build a path for it, but still check its names.
+const fn sharing_exception(cause: &VerifyError) -> &'static str {
+    match cause {
+        VerifyError::HostMismatch { .. } | VerifyError::IdentityMismatch { .. } => "",
+        _ => " unless they list its certificate",
     }
 }
 

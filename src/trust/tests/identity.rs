@@ -142,9 +142,9 @@ fn identity_rules_are_validated_on_load() {
     assert_eq!(error.cert_source.setting(), "peerIdentity.commonName");
     assert_eq!(error.reason(), "bad-rule");
     let loose = TlsWarning::UnescapedDot {
-        pattern: "a.b".to_owned(),
+        pattern: "o.n".to_owned(),
     };
-    assert_eq!(load(&["a.b"]).unwrap(), [loose]);
+    assert_eq!(load(&["o.n"]).unwrap(), [loose]);
     let in_part = load(&["node-{memberId}", "admin"]).unwrap();
     assert_eq!(in_part, [TlsWarning::IdsPartiallyBound]);
     assert_eq!(load(&["node-{memberId}", r"x\.{memberId}"]).unwrap(), []);

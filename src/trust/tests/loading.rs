@@ -164,3 +164,24 @@ fn expiring_and_expired_certificates_cause_warnings() {
         ]
     );
 }
+
+#[test]
+fn server_only_issuer_warns_with_client_auth() {
+    let pki = TestPki::new(&CertBuilder::ca("root", "root").with(extended_key_usage(&[1])));
+    let (chain, key) = (chain_file(&[&pki.own, &pki.root]), pki.own_key.pem());
+    assert_eq!(load(&chain, &key).unwrap().1, []);
+    let pem = TlsPem {
+        certificate_chain: chain.as_bytes(),
+        private_key: key.as_bytes(),
+        client_auth: ClientAuth::Optional,
+        ..TlsPem::default()
+    };
+    let cause = VerifyError::WrongUsage {
+        subject: "CN=root".to_owned(),
+        role: PeerRole::Client,
+    };
+    assert_eq!(
+        TlsContext::from_pem(&pem, NOW).unwrap().1,
+        [TlsWarning::OwnCertificateRefused { cause }]
+    );
+}

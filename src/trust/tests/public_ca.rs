@@ -120,7 +120,7 @@ fn public_ca_certificate_is_accepted_if_pinned_or_allowlisted() {
     );
     assert!(assert_accepted(&context, &[&friend]).anchor().is_pinned);
     let identity = PeerIdentityConfig {
-        dns: vec!["friend.example".to_owned()],
+        dns: vec!["friend.example".to_owned(), "node-0.example".to_owned()],
         ..PeerIdentityConfig::default()
     };
     let (context, warnings) = public.verifier(&[own, int], &[], &[], identity);

@@ -74,7 +74,15 @@ fn system_roots_trust_only_certificates_naming_contact_points() {
     let (context, warnings) = setup
         .load(setup.bundle(), &["node1.example.com", "10.0.0.1", "[::1]"])
         .unwrap();
-    assert_eq!(warnings, [TlsWarning::SystemRootsUsed { count: 1 }]);
+    assert_eq!(
+        warnings,
+        [
+            TlsWarning::SystemRootsUsed { count: 1 },
+            TlsWarning::OwnCertificatePubliclyTrusted {
+                subject: "CN=own".to_owned()
+            }
+        ]
+    );
     let mut v6 = [0; 16];
     v6[15] = 1;
     for (san, accepted) in [

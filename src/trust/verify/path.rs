@@ -82,13 +82,15 @@ pub(crate) fn verify(
 pub(crate) fn check_issuer(
     truststore: &Truststore,
     leaf: &ParsedCertificate,
+    role: PeerRole,
+    claims: &PeerClaims<'_>,
     now: Timestamp,
 ) -> Result<(), VerifyError> {
     let verifier = PathVerifier {
         truststore,
         leaf,
-        role: PeerRole::Server,
-        claims: &PeerClaims::default(),
+        role,
+        claims,
         now,
     };
     verifier.verify_issuer(&[]).map(drop)

@@ -10,7 +10,7 @@ use std::sync::{Arc, LazyLock};
 use rustls::SignatureScheme;
 use rustls::crypto::aws_lc_rs::{self, cipher_suite, kx_group};
 use rustls::crypto::{CryptoProvider, WebPkiSupportedAlgorithms};
-use rustls::pki_types::SubjectPublicKeyInfoDer;
+use rustls::pki_types::{SignatureVerificationAlgorithm, SubjectPublicKeyInfoDer};
 use rustls::sign::SigningKey;
 use webpki::RawPublicKeyEntity;
 use x509_parser::asn1_rs::{FromDer, Oid, Tag, oid};
@@ -74,17 +74,12 @@ pub(crate) fn verify_signed(
     signed: &SignedData,
     spki: &SubjectPublicKeyInfoDer<'_>,
 ) -> Result<(), SignatureError> {
-    let mut named = algorithms()
-        .all
-        .iter()
-        .filter(|algorithm| algorithm.signature_alg_id().as_ref() == signed.algorithm)
-        .peekable();
-    if named.peek().is_none() {
-        return Err(SignatureError::Weak(algorithm_name(&signed.algorithm)));
+    if let Some(algorithm) = unusable_algorithm(signed) {
+        return Err(SignatureError::Weak(algorithm));
     }
     let key = RawPublicKeyEntity::try_from(spki).map_err(|_| SignatureError::Bad)?;
-    if named.any(|algorithm| {
-        key.verify_signature(*algorithm, &signed.message, &signed.signature)
+    if algorithms_for(signed).any(|algorithm| {
+        key.verify_signature(algorithm, &signed.message, &signed.signature)
             .is_ok()
     }) {
         return Ok(());
@@ -98,6 +93,21 @@ pub(crate) fn verify_signed(
         }
         _ => SignatureError::Bad,
     })
+}
+
+/// Names the signature's algorithm if it is weak or unsupported.
+pub(crate) fn unusable_algorithm(signed: &SignedData) -> Option<String> {
+    algorithms_for(signed)
+        .next()
+        .is_none()
+        .then(|| algorithm_name(&signed.algorithm))
+}
+
+fn algorithms_for(
+    signed: &SignedData,
+) -> impl Iterator<Item = &'static dyn SignatureVerificationAlgorithm> {
+    let all = algorithms().all.iter().copied();
+    all.filter(|algorithm| algorithm.signature_alg_id().as_ref() == signed.algorithm)
 }
 
 /// Verifies a signature over `message` against the key `spki`. `scheme` must be one of

@@ -198,6 +198,10 @@ impl CertVerdict {
     fn valid(inspection: &CertFileInspection, has_key: bool) -> Self {
         let own = &inspection.infos[0];
         let mut detail = match inspection.infos.len() {
+            _ if inspection.is_ca_only => format!(
+                "{}: a CA certificate, which nodes can trust but cannot use as their own",
+                own.subject
+            ),
             1 if own.issuer != own.subject => format!(
                 "{}: the file does not include its CA, {}, so nodes must trust the CA through \
                  trustedCertificatesPath or systemRoots",

@@ -12,6 +12,7 @@
 
 pub(crate) mod handshake;
 pub(crate) mod manifest;
+mod own_certificate;
 
 use std::fs;
 use std::process::Command;
