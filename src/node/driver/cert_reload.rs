@@ -250,11 +250,17 @@ fn load_files(
 ) -> Result<(TlsContext, Vec<TlsWarning>), CertLoadError> {
     TlsContext::load(options, now).or_else(|error| {
         if now > current.not_after()
-            && let Ok((files, _)) = TlsContext::load(options, current.not_after())
+            && let Ok((files, mut warnings)) = TlsContext::load(options, current.not_after())
             && files.leaf_sha256() == current.leaf_sha256()
         {
-            // The warnings would describe the certificate as still valid.
-            Ok((files, Vec::new()))
+            // Warnings about dates would describe the past.
+            warnings.retain(|warning| {
+                !matches!(
+                    warning,
+                    TlsWarning::AnchorNotValid { .. } | TlsWarning::ExpiresSoon { .. }
+                )
+            });
+            Ok((files, warnings))
         } else {
             Err(error)
         }

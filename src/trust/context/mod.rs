@@ -175,6 +175,8 @@ impl TlsContext {
         }
         lint::check_supported(&truststore, credentials.leaf(), now)
             .map_err(|cause| inputs.chain.error(CertLoadErrorKind::Unusable(cause)))?;
+        warnings.extend(lint::own_ca_warning(credentials.leaf()));
+        warnings.extend(lint::bypassed_issuer_warnings(&truststore));
         warnings.extend(lint::development_warning(&truststore));
         warnings.extend(lint::expiry_warnings(&credentials, &truststore, now));
         let inner = Arc::new(TlsContextInner {

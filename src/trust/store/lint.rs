@@ -6,7 +6,7 @@ use crate::verify::anchor_origin::AnchorOrigin;
 use crate::verify::error::VerifyError;
 use crate::verify::identity::{IdentityRules, PeerClaims};
 use crate::verify::path::{check_issuer, verify};
-use crate::verify::truststore::{Truststore, is_self_signed};
+use crate::verify::truststore::{Truststore, check_v3_ca, is_self_signed};
 use crate::x509::certificate::ParsedCertificate;
 use crate::x509::peer_role::PeerRole;
 use crate::x509::signature;
@@ -82,6 +82,51 @@ pub(crate) fn check_supported(
     .into_iter()
     .find(|refusal| matches!(refusal, VerifyError::Unsupported { .. }))
     .map_or(Ok(()), Err)
+}
+
+/// Warns if the node's certificate is an intermediate CA. Self-signed certificates are exempt, since
+/// the usual recipes for a shared certificate all produce a CA.
+pub(crate) fn own_ca_warning(leaf: &ParsedCertificate) -> Option<TlsWarning> {
+    let is_intermediate = check_v3_ca(leaf).is_ok() && !is_self_signed(leaf);
+    is_intermediate.then(|| TlsWarning::OwnCertificateIsCa {
+        subject: leaf.subject().to_string(),
+    })
+}
+
+/// Warns about listed CAs whose issuer is constrained or revoked, since neither affects them.
+pub(crate) fn bypassed_issuer_warnings(truststore: &Truststore) -> Vec<TlsWarning> {
+    let is_revoked = |ca| truststore.revocations().check(ca).is_err();
+    let mut warnings = Vec::new();
+    for anchor in truststore.anchors() {
+        let (ca, origin) = (anchor.certificate(), anchor.origin());
+        if origin == AnchorOrigin::SystemRoots || anchor.ca_status().is_err() || is_revoked(ca) {
+            continue;
+        }
+        for above in truststore.find_by_subject(ca.issuer()) {
+            let above = above.certificate();
+            let constraints = &above.extensions().name_constraints;
+            let (subject, issuer) = (ca.subject().to_string(), above.subject().to_string());
+            let warning = if is_revoked(above) {
+                TlsWarning::RevocationBypassed {
+                    subject,
+                    origin,
+                    issuer,
+                }
+            } else if constraints.is_some() && *constraints != ca.extensions().name_constraints {
+                TlsWarning::ConstraintsBypassed {
+                    subject,
+                    origin,
+                    issuer,
+                }
+            } else {
+                continue;
+            };
+            if !warnings.contains(&warning) && truststore.has_signed(above, ca) {
+                warnings.push(warning);
+            }
+        }
+    }
+    warnings
 }
 
 pub(crate) fn rule_warnings(rules: &IdentityRules) -> Vec<TlsWarning> {

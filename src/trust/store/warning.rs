@@ -24,6 +24,20 @@ pub enum TlsWarning {
         /// The end of its validity period.
         not_after: Timestamp,
     },
+    /// A listed CA escapes its issuer's name constraints, since paths end at the first listed CA.
+    #[error(
+        "the name constraints of {issuer} do not apply below {subject}, which is listed in the \
+         {origin} and therefore trusted directly. Reissue it with the same constraints, or \
+         restrict names with peerIdentity"
+    )]
+    ConstraintsBypassed {
+        /// The listed CA's subject.
+        subject: String,
+        /// Where the listed CA was loaded from.
+        origin: AnchorOrigin,
+        /// The constrained CA that issued it.
+        issuer: String,
+    },
     /// Other users can read or modify the private key file.
     #[error(
         "other users can read or modify the private key file {file} (mode {mode:o}); {}",
@@ -79,12 +93,34 @@ pub enum TlsWarning {
         /// The path to the revocation file.
         file: String,
     },
+    /// A listed CA escapes its issuer's revocation, since paths end at the first listed CA.
+    #[error(
+        "{issuer} is revoked, but the CA {subject} below it is still trusted because it is listed \
+         in the {origin}. Revoke that CA as well"
+    )]
+    RevocationBypassed {
+        /// The listed CA's subject.
+        subject: String,
+        /// Where the listed CA was loaded from.
+        origin: AnchorOrigin,
+        /// The revoked CA that issued it.
+        issuer: String,
+    },
     /// The node's certificate, or a CA above it, has been revoked.
     #[error(
         "nodes with the same revocation file will refuse this node's certificate: {0}. Issue a \
          certificate with a new key"
     )]
     Revoked(VerifyError),
+    /// A CA issued the node a certificate that can sign other certificates.
+    #[error(
+        "this node's certificate ({subject}) is marked CA:TRUE, so anyone with its key can issue \
+         certificates for any member id. Reissue it with basicConstraints=CA:FALSE and a new key"
+    )]
+    OwnCertificateIsCa {
+        /// The certificate's subject.
+        subject: String,
+    },
     /// The node's certificate comes from a public CA, and no identity rule or contact host
     /// distinguishes it from an outsider's.
     #[error(
@@ -168,10 +204,13 @@ impl TlsWarning {
     pub const fn is_about_peers(&self) -> bool {
         matches!(
             self,
-            Self::OwnCertificatePubliclyTrusted { .. }
+            Self::ConstraintsBypassed { .. }
+                | Self::OwnCertificateIsCa { .. }
+                | Self::OwnCertificatePubliclyTrusted { .. }
                 | Self::OwnCertificateRefused { .. }
                 | Self::OwnIssuerNotListed { .. }
                 | Self::PubliclySignedAnchors { .. }
+                | Self::RevocationBypassed { .. }
                 | Self::SystemRootsSkipped { .. }
                 | Self::SystemRootsUsed { .. }
         )

@@ -185,3 +185,46 @@ fn server_only_issuer_warns_with_client_auth() {
         [TlsWarning::OwnCertificateRefused { cause }]
     );
 }
+
+#[test]
+fn issued_node_certificate_marked_as_ca_warns() {
+    let pki = TestPki::new(&CertBuilder::ca("root", "root"));
+    let warnings = |own| {
+        load(&chain_file(&[&own, &pki.root]), &pki.own_key.pem())
+            .unwrap()
+            .1
+    };
+    let issued = CertBuilder::ca("own", "root").sign(&pki.own_key, &pki.root_key);
+    let subject = "CN=own".to_owned();
+    assert_eq!(
+        warnings(issued),
+        [TlsWarning::OwnCertificateIsCa { subject }]
+    );
+    assert_eq!(
+        warnings(CertBuilder::ca("own", "own").self_signed(&pki.own_key)),
+        []
+    );
+}
+
+#[test]
+fn listed_ca_below_constrained_root_warns() {
+    let pki = TestPki::new(&CertBuilder::ca("root", "root").with(permitted_dns("a.test")));
+    let warnings = |int: CertBuilder| {
+        let int = int.sign(&TestKey::new(), &pki.root_key);
+        load(
+            &chain_file(&[&pki.own, &int, &pki.root]),
+            &pki.own_key.pem(),
+        )
+        .unwrap()
+        .1
+    };
+    let expected = [TlsWarning::ConstraintsBypassed {
+        subject: "CN=int".to_owned(),
+        origin: AnchorOrigin::ChainFile,
+        issuer: "CN=root".to_owned(),
+    }];
+    let int = || CertBuilder::ca("int", "root");
+    assert_eq!(warnings(int()), expected);
+    assert_eq!(warnings(int().with(permitted_dns("test"))), expected);
+    assert_eq!(warnings(int().with(permitted_dns("a.test"))), []);
+}

@@ -241,3 +241,20 @@ fn date_error_on_one_path_hides_no_revocation_on_another() {
         }
     }
 }
+
+#[test]
+fn listed_ca_below_revoked_root_warns() {
+    let node = RevocationFixture::new();
+    let old = TestPki::new(&CertBuilder::ca("old", "old"));
+    let int = CertBuilder::ca("int", "old").sign(&TestKey::new(), &old.root_key);
+    let chain = chain_file(&[&node.cluster.own, &node.cluster.root, &int, &old.root]);
+    fs::write(node.directory.path().join("own.pem"), chain).unwrap();
+    let expected = TlsWarning::RevocationBypassed {
+        subject: "CN=int".to_owned(),
+        origin: AnchorOrigin::ChainFile,
+        issuer: "CN=old".to_owned(),
+    };
+    let (root, int) = (key_of(&old.root), key_of(&int));
+    assert_eq!(node.load(root.to_string()).unwrap().1, [expected]);
+    assert_eq!(node.load(format!("{root}\n{int}")).unwrap().1, []);
+}

@@ -37,7 +37,8 @@ fn revoke(args: &RevokeArgs) -> Result<String, CertsError> {
     let first = &inspection.infos[0];
     if first.is_ca {
         eprintln!(
-            "warning: {} is a CA, so nodes will refuse every certificate it has signed",
+            "warning: {} is a CA, so nodes will refuse every certificate it has signed, except \
+             those listed in their own files. Revoke any listed intermediates as well",
             first.subject
         );
     }
