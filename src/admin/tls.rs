@@ -70,7 +70,7 @@ impl AdminCertificate {
     /// Polls the files and reloads them when they change. If they are invalid, logs the error and
     /// keeps the old certificate.
     pub(super) async fn watch(mut self) {
-        let mut last_error = String::new();
+        let mut last_failure = None;
         loop {
             sleep(POLL_INTERVAL).await;
             let options = self.options.clone();
@@ -89,7 +89,7 @@ impl AdminCertificate {
             match loaded {
                 Ok((server_config, trust)) => {
                     self.files_hash = files_hash;
-                    last_error.clear();
+                    last_failure = None;
                     self.current.send_replace(server_config);
                     tracing::info!(subject = %trust.subject(), "reloaded the management port \
                         certificate");
@@ -97,12 +97,13 @@ impl AdminCertificate {
                 Err(error) => {
                     let error = ErrorChain(&error).to_string();
                     // Invalid files can become valid without changing, so they are retried on every
-                    // poll. Only log an error the first time it appears.
-                    if error != last_error {
+                    // poll. Log the error once per edit, which may have been a revocation.
+                    let failure = Some((files_hash, error.clone()));
+                    if failure != last_failure {
                         tracing::error!(%error, "failed to reload the management port certificate; \
-                            keeping the current one");
+                            keeping the current one and ignoring any new revocations");
                     }
-                    last_error = error;
+                    last_failure = failure;
                 }
             }
         }

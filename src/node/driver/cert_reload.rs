@@ -59,7 +59,7 @@ impl CertReloader {
     /// Reloads the files whenever they change or a reload is requested.
     pub(crate) async fn run(mut self, results: mpsc::Sender<TaskResult>) {
         let mut changing = None;
-        let mut last_error = String::new();
+        let mut last_failure = None;
         let mut review_at = self.clock.now();
         let mut remind_at = review_at;
         loop {
@@ -74,7 +74,7 @@ impl CertReloader {
                     let hash = self.hash_files(&self.options).await;
                     if hash == self.loaded {
                         changing = None;
-                        if !std::mem::take(&mut last_error).is_empty() {
+                        if last_failure.take().is_some() {
                             tracing::info!("certificate files are valid again and match the \
                                 certificates in use");
                         }
@@ -109,21 +109,23 @@ impl CertReloader {
             match &result {
                 Ok(()) => {
                     (self.options, self.loaded) = (options, hash);
-                    last_error.clear();
+                    last_failure = None;
                 }
                 Err(error) => {
                     // Invalid files are retried at every check, since they can become valid without
-                    // changing. Avoid logging the same error each time.
+                    // changing. Log the error once per edit, which may have been a revocation.
                     let error = ErrorChain(error).to_string();
-                    if reply.is_some() || error != last_error {
+                    let failure = Some((hash, error.clone()));
+                    if reply.is_some() || failure != last_failure {
                         tracing::error!(
                             %error,
-                            "failed to reload certificates; keeping the current ones"
+                            "failed to reload certificates; keeping the current ones and ignoring \
+                             any new revocations"
                         );
                     }
                     // If the files already in use were rejected, the problem lies elsewhere.
                     if hash != self.loaded {
-                        last_error = error;
+                        last_failure = failure;
                     }
                 }
             }

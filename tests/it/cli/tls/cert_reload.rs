@@ -289,3 +289,36 @@ fn reload_applies_changed_tokens() {
             .ok_or(members)
     });
 }
+
+#[test]
+fn revocation_during_failed_reload_is_reported() {
+    let fixture = BrokerFixture::new(1);
+    let ca = DevCertificates::new(now()).unwrap();
+    let files = issue(&fixture, &ca, 0, "first");
+    let revoked = fixture.directory().join("revoked");
+    fs::write(&revoked, "").unwrap();
+    let mut variables = fixture.variables(0, &BrokerSecurity::Tls(files.clone()), &[]);
+    variables.extend([
+        (
+            "ZEEBE_BROKER_NETWORK_SECURITY_RELOADINTERVAL",
+            "1s".to_owned(),
+        ),
+        (
+            "ZEEBE_BROKER_NETWORK_SECURITY_REVOKEDCERTIFICATESPATH",
+            revoked.display().to_string(),
+        ),
+    ]);
+    let broker = fixture.start_with_env(0, &variables);
+    wait_for_view(&[&broker], &alive(0..1));
+    let wait_for_reports = |count| {
+        wait_until("the failed reload is logged", TIMEOUT, || {
+            let log = broker.process.stderr();
+            let reports = log.matches("ignoring any new revocations").count();
+            (reports == count).then_some(()).ok_or(log)
+        });
+    };
+    fs::rename(issue(&fixture, &ca, 0, "second").key, &files.key).unwrap();
+    wait_for_reports(1);
+    fs::write(&revoked, "0".repeat(64)).unwrap();
+    wait_for_reports(2);
+}
