@@ -3,8 +3,10 @@
 //! The server runs on its own thread, so clients can't hold up the node apart from the brief moment
 //! it takes to copy a view.
 
+use std::future::pending;
 use std::io;
 use std::net::IpAddr;
+use std::pin::pin;
 use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
@@ -108,7 +110,7 @@ pub(super) async fn serve(
             }
         });
     })?;
-    let () = std::future::pending().await;
+    let () = pending().await;
     drop(alive);
     Ok(())
 }
@@ -129,7 +131,7 @@ async fn accept(
             accepted = listener.accept() => match accepted {
                 Ok((stream, from)) => {
                     let permit = connections.acquire(from.ip());
-                    let tls = tls.as_ref().map(|tls| tls.borrow().clone());
+                    let tls = tls.clone();
                     let router = router.clone();
                     let context = Arc::clone(&context);
                     tasks.spawn(async move {
@@ -157,7 +159,7 @@ async fn accept(
 async fn serve_connection(
     stream: TcpStream,
     from: IpAddr,
-    tls: Option<Arc<ServerConfig>>,
+    tls: Option<watch::Receiver<Arc<ServerConfig>>>,
     router: Router,
 ) -> Result<(), ClientHandshakeFailure> {
     let _ = stream.set_nodelay(true);
@@ -175,16 +177,24 @@ async fn serve_connection(
         has_certificate: false,
         addr: Some(from),
     };
-    let Some(config) = tls else {
-        serve_http(stream, router.layer(Extension(client))).await;
+    let Some(mut tls) = tls else {
+        serve_http(stream, router.layer(Extension(client)), pending()).await;
         return Ok(());
     };
+    let config = Arc::clone(&tls.borrow_and_update());
     let handshake = TlsAcceptor::from(config).accept(stream);
     match timeout(HANDSHAKE_TIMEOUT, handshake).await {
         Ok(Ok(stream)) => {
             // An invalid certificate would already have failed the handshake.
             client.has_certificate = stream.get_ref().1.peer_certificates().is_some();
-            serve_http(stream, router.layer(Extension(client))).await;
+            // A reload may have revoked the certificate, and scrapers reuse their connections
+            // indefinitely, so make them authenticate again.
+            let outdated = async {
+                if !client.has_certificate || tls.changed().await.is_err() {
+                    pending::<()>().await;
+                }
+            };
+            serve_http(stream, router.layer(Extension(client)), outdated).await;
             Ok(())
         }
         Ok(Err(error)) => ClientHandshakeFailure::from_io_error(&error).map_or(Ok(()), Err),
@@ -192,14 +202,27 @@ async fn serve_connection(
     }
 }
 
-async fn serve_http(stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static, router: Router) {
+/// Serves requests until the client disconnects or `shutdown` completes, in which case the current
+/// response is finished first.
+async fn serve_http(
+    stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
+    router: Router,
+    shutdown: impl Future<Output = ()>,
+) {
     let mut http = http1::Builder::new();
     http.timer(TokioTimer::new())
         .header_read_timeout(HEAD_TIMEOUT)
         .max_buf_size(HEAD_LEN_MAX);
     let service = TowerToHyperService::new(router.into_service::<Incoming>());
+    let mut connection = pin!(http.serve_connection(TokioIo::new(stream), service));
     // Any error here is the client's fault.
-    let _ = http.serve_connection(TokioIo::new(stream), service).await;
+    tokio::select! {
+        _ = &mut connection => {}
+        () = shutdown => {
+            connection.as_mut().graceful_shutdown();
+            let _ = connection.await;
+        }
+    }
 }
 
 // The test needs 127.0.0.2 and a high open file limit.

@@ -14,7 +14,7 @@ use tokio::time::sleep;
 use phalanx_config::{AdminTlsConfig, ClientCertConfig};
 use phalanx_node::wall_clock;
 use phalanx_time::ErrorChain;
-use phalanx_trust::{CertLoadError, CertificateInfo, TlsConfig, TlsContext, client_verifier};
+use phalanx_trust::{CertLoadError, CertificateInfo, TlsConfig, TlsContext};
 
 /// How often the files are checked for changes.
 pub(super) const POLL_INTERVAL: Duration = Duration::from_secs(2);
@@ -123,8 +123,8 @@ fn build_server_config(
     trust: &TlsContext,
     clients: Option<&ClientCertConfig>,
 ) -> Result<Arc<ServerConfig>, CertLoadError> {
-    let verifier =
-        clients.map(|clients| client_verifier(&clients.authorities, clients.is_required));
+    let verifier = clients
+        .map(|clients| trust.https_client_verifier(&clients.authorities, clients.is_required));
     Ok(trust.https_server_config(b"http/1.1", verifier.transpose()?))
 }
 

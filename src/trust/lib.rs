@@ -71,7 +71,7 @@ pub use store::options::{
 pub use store::system_roots::SystemRoots;
 pub use store::warning::TlsWarning;
 #[cfg(feature = "issue")]
-pub use tls::client_auth::{ClientHandshakeFailure, client_verifier};
+pub use tls::client_auth::ClientHandshakeFailure;
 pub use tls::config::{ALPN, ALPN_QUIC};
 pub use tls::signed_identity::{IdentitySignature, SignError, VerifiedIdentitySignature};
 pub use tls::verdict::{CertRefusal, PeerVerdict};

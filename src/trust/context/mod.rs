@@ -411,23 +411,42 @@ impl TlsContext {
     /// Builds a TLS 1.3 configuration for serving clients other than cluster nodes.
     ///
     /// The server presents [`TlsContext::chain`]. If `clients` is set, it is used to verify client
-    /// certificates, and revoked or publicly trusted certificates are refused as well.
+    /// certificates; see [`TlsContext::https_client_verifier`].
     #[cfg(feature = "issue")]
     pub fn https_server_config(
         &self,
         protocol: &[u8],
         clients: Option<Arc<dyn ClientCertVerifier>>,
     ) -> Arc<ServerConfig> {
-        let clients = clients.map(|inner| -> Arc<dyn ClientCertVerifier> {
-            let truststore = Arc::clone(&self.inner.truststore);
-            Arc::new(crate::tls::client_auth::RevocationVerifier { inner, truststore })
-        });
         let transport = TlsTransport::Tcp;
         let provider = TlsTransport::Tcp.provider(None);
         let mut config =
             config::server_config(&self.inner.credentials, clients, transport, provider);
         config.alpn_protocols = vec![protocol.to_vec()];
         Arc::new(config)
+    }
+
+    /// Builds a client certificate verifier that trusts only the CAs in the PEM file `file`.
+    ///
+    /// It applies this context's revocations and refuses publicly trusted certificates. Clients
+    /// without a certificate are accepted unless `is_required` is set.
+    ///
+    /// # Errors
+    ///
+    /// Returns a [`CertLoadError`] if the file doesn't contain a usable CA.
+    #[cfg(feature = "issue")]
+    pub fn https_client_verifier(
+        &self,
+        file: &std::path::Path,
+        is_required: bool,
+    ) -> Result<Arc<dyn ClientCertVerifier>, CertLoadError> {
+        use crate::tls::client_auth::ClientVerifier;
+        let revocations = self.inner.truststore.revocations().clone();
+        Ok(Arc::new(ClientVerifier::load(
+            file,
+            is_required,
+            revocations,
+        )?))
     }
 
     /// Returns the identity rules that `certificate` matches for the given member id, each prefixed

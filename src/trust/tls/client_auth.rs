@@ -20,49 +20,66 @@ use rustls::{
 
 use crate::load::error::{CertLoadError, CertLoadErrorKind, CertSource};
 use crate::load::input::LoadedPem;
-use crate::verify::truststore::Truststore;
+use crate::verify::revocation::RevokedKeys;
 use crate::x509::certificate::ParsedCertificate;
-use crate::x509::signature::provider;
+use crate::x509::signature::{provider, verify_issued};
 
-/// Builds a client certificate verifier that trusts the CAs in the PEM file `file`.
-///
-/// Clients without a certificate are accepted unless `is_required` is set.
-///
-/// # Errors
-///
-/// Returns a [`CertLoadError`] if the file doesn't contain a usable CA.
-pub fn client_verifier(
-    file: &Path,
-    is_required: bool,
-) -> Result<Arc<dyn ClientCertVerifier>, CertLoadError> {
-    let input = LoadedPem::read(CertSource::TrustedCertificates, file)?;
-    let unusable = |detail: String| {
-        input.error(CertLoadErrorKind::NoCertificate {
-            found: format!("the file contains no usable CA ({detail})"),
-        })
-    };
-    let mut roots = RootCertStore::empty();
-    for certificate in input.certificates()? {
-        let added = roots.add(certificate.der().clone());
-        added.map_err(|error| unusable(error.to_string()))?;
-    }
-    let builder = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider());
-    let builder = if is_required {
-        builder
-    } else {
-        builder.allow_unauthenticated()
-    };
-    builder.build().map_err(|error| unusable(error.to_string()))
-}
-
-/// Wraps a verifier to also refuse revoked and publicly trusted certificates.
+/// Verifies client certificates, refusing those that are revoked or publicly trusted.
 #[derive(Debug)]
-pub(crate) struct RevocationVerifier {
-    pub(crate) inner: Arc<dyn ClientCertVerifier>,
-    pub(crate) truststore: Arc<Truststore>,
+pub(crate) struct ClientVerifier {
+    inner: Arc<dyn ClientCertVerifier>,
+    revocations: RevokedKeys,
+    /// The listed CAs that have been revoked, directly or through a listed CA above them. Clients
+    /// needn't send these certificates.
+    revoked_cas: Vec<ParsedCertificate>,
 }
 
-impl ClientCertVerifier for RevocationVerifier {
+impl ClientVerifier {
+    /// Trusts the CAs in the PEM file `file`. Clients without a certificate are accepted unless
+    /// `is_required` is set.
+    pub(crate) fn load(
+        file: &Path,
+        is_required: bool,
+        revocations: RevokedKeys,
+    ) -> Result<Self, CertLoadError> {
+        let input = LoadedPem::read(CertSource::TrustedCertificates, file)?;
+        let unusable = |detail: String| {
+            input.error(CertLoadErrorKind::NoCertificate {
+                found: format!("the file contains no usable CA ({detail})"),
+            })
+        };
+        let mut cas = input.certificates()?;
+        let mut roots = RootCertStore::empty();
+        for ca in &cas {
+            let added = roots.add(ca.der().clone());
+            added.map_err(|error| unusable(error.to_string()))?;
+        }
+        let mut builder = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider());
+        if !is_required {
+            builder = builder.allow_unauthenticated();
+        }
+        let mut verifier = Self {
+            inner: builder
+                .build()
+                .map_err(|error| unusable(error.to_string()))?,
+            revocations,
+            revoked_cas: Vec::new(),
+        };
+        while let Some(index) = cas.iter().position(|ca| verifier.is_revoked(ca)) {
+            verifier.revoked_cas.push(cas.swap_remove(index));
+        }
+        Ok(verifier)
+    }
+
+    fn is_revoked(&self, certificate: &ParsedCertificate) -> bool {
+        let is_issuer = |ca: &ParsedCertificate| {
+            ca.subject() == certificate.issuer() && verify_issued(certificate, ca).is_ok()
+        };
+        self.revocations.check(certificate).is_err() || self.revoked_cas.iter().any(is_issuer)
+    }
+}
+
+impl ClientCertVerifier for ClientVerifier {
     fn offer_client_auth(&self) -> bool {
         self.inner.offer_client_auth()
     }
@@ -90,13 +107,14 @@ impl ClientCertVerifier for RevocationVerifier {
         let verified = self
             .inner
             .verify_client_cert(end_entity, intermediates, now)?;
-        let own = std::slice::from_ref(end_entity);
-        let mut presented = [own, intermediates].into_iter();
-        if presented.all(|path| self.truststore.check_revocation(path).is_ok()) {
-            Ok(verified)
-        } else {
-            Err(CertificateError::Revoked.into())
+        for der in [end_entity].into_iter().chain(intermediates) {
+            let certificate =
+                ParsedCertificate::from_der(der).map_err(|_| CertificateError::BadEncoding)?;
+            if self.is_revoked(&certificate) {
+                return Err(CertificateError::Revoked.into());
+            }
         }
+        Ok(verified)
     }
 
     fn verify_tls12_signature(
@@ -196,8 +214,8 @@ fn describe_certificate_error(cause: &CertificateError) -> (&'static str, &'stat
             "reissue it with the clientAuth extended key usage",
         ),
         (CertificateError::Revoked, _) => (
-            "the client certificate is revoked",
-            "issue a certificate with a new key",
+            "the client certificate or its CA is revoked",
+            "issue a certificate with a new key, from a CA that is not revoked",
         ),
         (CertificateError::ApplicationVerificationFailure, _) => (
             "the client certificate comes from a public CA, which issues certificates to anyone",
@@ -224,8 +242,37 @@ mod tests {
         ANY_POLICY, CertBuilder, NOW, NonCritical, PUBLIC_POLICY, TestKey, chain_file,
         extended_key_usage, policies,
     };
-    use crate::verify::identity::IdentityRules;
-    use crate::verify::revocation::RevokedKeys;
+
+    fn revoke(der: &CertificateDer<'_>) -> RevokedKeys {
+        let certificate = ParsedCertificate::from_der(der).unwrap();
+        let entry = crate::Fingerprint::of(certificate.spki()).to_string();
+        let file = LoadedPem::from_bytes(CertSource::RevokedCertificates, entry.as_bytes());
+        RevokedKeys::read(&file).unwrap().0
+    }
+
+    #[test]
+    fn revoked_ca_locks_out_its_clients() {
+        let (root_key, int_key) = (TestKey::new(), TestKey::new());
+        let root = CertBuilder::ca("root", "root").self_signed(&root_key);
+        let int = CertBuilder::ca("int", "root").sign(&int_key, &root_key);
+        let other = CertBuilder::ca("root", "root").self_signed(&TestKey::new());
+        let client = CertBuilder::v3("prometheus", "int").sign(&TestKey::new(), &int_key);
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let now = UnixTime::since_unix_epoch(Duration::from_secs(NOW.as_secs()));
+        for (listed, sent) in [
+            (vec![&other, &root], vec![int.clone()]),
+            (vec![&other, &int, &root], vec![]),
+        ] {
+            fs::write(&file, chain_file(&listed)).unwrap();
+            let refusal = |revoked| {
+                let verifier = ClientVerifier::load(file.path(), false, revoke(revoked)).unwrap();
+                verifier.verify_client_cert(&client, &sent, now).err()
+            };
+            assert_eq!(refusal(&root), Some(CertificateError::Revoked.into()));
+            assert_eq!(refusal(&int), Some(CertificateError::Revoked.into()));
+            assert_eq!(refusal(&other), None);
+        }
+    }
 
     #[test]
     fn each_rejected_client_certificate_has_distinct_reason() {
@@ -238,15 +285,7 @@ mod tests {
         let leaf = || CertBuilder::v3("prometheus", "scrapers");
         let good = issue(leaf());
         let revoked = issue(leaf());
-        let mut truststore = Truststore::new(IdentityRules::default(), Vec::new());
-        let revoked_key = ParsedCertificate::from_der(&revoked).unwrap();
-        let entries = crate::Fingerprint::of(revoked_key.spki()).to_string();
-        let entries = LoadedPem::from_bytes(CertSource::RevokedCertificates, entries.as_bytes());
-        truststore.set_revocations(RevokedKeys::read(&entries).unwrap().0);
-        let verifier = RevocationVerifier {
-            inner: client_verifier(&file, false).unwrap(),
-            truststore: Arc::new(truststore),
-        };
+        let verifier = ClientVerifier::load(&file, false, revoke(&revoked)).unwrap();
         let now = UnixTime::since_unix_epoch(Duration::from_secs(NOW.as_secs()));
         let fault = |presented: &CertificateDer<'_>| {
             let verdict = verifier.verify_client_cert(presented, &[], now).err()?;

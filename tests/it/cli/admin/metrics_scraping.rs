@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use phalanx_test_support::{repository, require};
+use phalanx_trust::{CertificateInfo, read_certificates};
 use serde_json::Value;
 
 use super::http_api::certificate;
@@ -39,8 +40,14 @@ impl TlsAdminBroker {
         let (ca, chain, key) = certificate(fixture.directory(), "management");
         let (scrapers, client, client_key) = certificate(fixture.directory(), "client");
         let text = |path: &Path| path.display().to_string();
-        let mut variables = fixture.variables(0, &BrokerSecurity::Plain, &[]);
+        let mut variables = fixture.variables(0, &fixture.certificates()[0], &[]);
+        let revoked = fixture.directory().join("revoked");
+        fs::write(&revoked, "").unwrap();
         variables.extend([
+            (
+                "ZEEBE_BROKER_NETWORK_SECURITY_REVOKEDCERTIFICATESPATH",
+                text(&revoked),
+            ),
             ("MANAGEMENT_SERVER_TOKEN", TOKEN.to_owned()),
             ("MANAGEMENT_SERVER_SSL_CERTIFICATE", text(&chain)),
             ("MANAGEMENT_SERVER_SSL_CERTIFICATEPRIVATEKEY", text(&key)),
@@ -114,6 +121,45 @@ fn scraper_certificate_grants_only_metrics() {
         ..needing
     };
     assert_eq!(own.status("/metrics", Client::WithCertificate), "000");
+}
+
+#[test]
+fn revoked_scraper_loses_its_open_connection() {
+    if !require("curl") {
+        return;
+    }
+    let server = TlsAdminBroker::start("want");
+    let directory = server.fixture.directory();
+    let (chain, key) = &server.scraper;
+    // curl fetches the whole range of URLs over one connection.
+    let url = format!(
+        "https://localhost:{}/metrics?[1-10000000]",
+        server.fixture.admin_port(0)
+    );
+    let mut command = Command::new("curl");
+    command
+        .args(["-s", "--ipv4", "--fail-early", "-o", "/dev/null", &url])
+        .args(["-w", "%{stderr}%{http_code} "])
+        .arg("--cacert")
+        .arg(&server.ca)
+        .arg("--cert")
+        .arg(chain)
+        .arg("--key")
+        .arg(key);
+    let scraper = ChildProcess::spawn("curl", &mut command, directory);
+    let wait_for_status = |status| {
+        wait_until("curl reports the status", TIMEOUT, || {
+            let is_seen = scraper.stderr().contains(status);
+            is_seen
+                .then_some(())
+                .ok_or_else(|| format!("no {status} yet"))
+        });
+    };
+    wait_for_status("200");
+    let certificates = read_certificates(chain).unwrap();
+    let key = CertificateInfo::of(&certificates[0]).unwrap().key_sha256;
+    fs::write(directory.join("revoked"), key.to_string()).unwrap();
+    wait_for_status("000");
 }
 
 #[test]
