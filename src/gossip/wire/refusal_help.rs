@@ -142,15 +142,16 @@ const fn row(code: RefusalCode) -> (&'static str, &'static str, Option<&'static 
         ),
         RefusalCode::UnknownIssuer => (
             "one node doesn't trust the other's certificate",
-            "if you just replaced the CA, update every node's files. Otherwise, add the CA to \
-             certificateChainPath (certificate_chain in Rust) on both nodes or, for a public CA, \
-             enable systemRoots (SystemRoots::On in Rust)",
+            "with `phalanx certs dev`, run it once and copy one pair of files to every node. If you \
+             just replaced the CA, update every node's files. Otherwise, add the CA to \
+             certificateChainPath on both nodes, or enable systemRoots if it is a system CA",
             CHAIN,
         ),
         RefusalCode::BadSignature => (
             "a certificate's signature is invalid, possibly because two CAs share a name",
             "if you just replaced the CA, update every node's files. Otherwise, issue all \
-             certificates from one CA and list it in every chain file",
+             certificates from one CA and list it in every chain file. Each run of `phalanx certs \
+             dev --nodes` creates a new CA, so copy the files from one run to every node",
             CHAIN,
         ),
         RefusalCode::WeakSignature => (

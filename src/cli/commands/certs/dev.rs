@@ -33,8 +33,15 @@ pub(super) fn run(args: &DevCertsArgs) -> ExitStatus {
         let key = &node.private_key;
         format!("{}   {}\n", chain.display(), key.display())
     });
+    let pair = if args.nodes.is_some() {
+        "one pair"
+    } else {
+        "this pair"
+    };
     print(&format!(
         "{}\n\
+         Copy {pair} to every node, since certificates from separate runs don't trust each \
+         other.\n\
          On each node, set ZEEBE_BROKER_NETWORK_SECURITY_ENABLED=true, point \
          ..._SECURITY_CERTIFICATECHAINPATH at its .pem file\n\
          and ..._SECURITY_PRIVATEKEYPATH at its .key file. The certificates work at any address \
