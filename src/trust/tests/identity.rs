@@ -189,3 +189,19 @@ fn certificate_matches_exactly_one_member_id() {
         );
     }
 }
+
+#[test]
+fn wildcard_common_name_matches_no_member_id() {
+    let pki = TestPki::new(&CertBuilder::ca("root", "root"));
+    let verifier = pki.verifier_with_rules(PeerIdentityConfig {
+        common_name: vec![r"{memberId}\.a\.test".to_owned()],
+        ..PeerIdentityConfig::default()
+    });
+    let chain = [CertBuilder::v3("*.a.test", "root").sign(&TestKey::new(), &pki.root_key)];
+    let claims = PeerClaims {
+        member_id: Some("*"),
+        hosts: &[],
+    };
+    let verdict = verifier.verify_claims(&chain, PeerRole::Server, &claims, NOW);
+    assert_eq!(verdict.unwrap_err().reason(), "identity");
+}

@@ -346,6 +346,7 @@ impl IdentityRule {
             IdentityRuleKind::CommonName => {
                 names.common_name().is_some_and(|name| match &self.pattern {
                     Some(pattern) => pattern.is_match(name),
+                    None if name.starts_with("*.") => false,
                     // Require the exact id, since a case-insensitive pattern would let one name
                     // match several ids.
                     None => {
