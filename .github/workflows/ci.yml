@@ -4,12 +4,16 @@ on:
   push:
     branches: [main]
   pull_request:
+  schedule:
+    - cron: "23 3 * * 1"
+  workflow_dispatch:
 
 permissions:
   contents: read
 
 concurrency:
-  group: ${{ github.workflow }}-${{ github.ref }}
+  # Including the event keeps a push from cancelling the weekly run.
+  group: ${{ github.workflow }}-${{ github.event_name }}-${{ github.ref }}
   cancel-in-progress: true
 
 jobs:
@@ -54,3 +58,29 @@ jobs:
       - run: rustup toolchain install stable --profile minimal && rustup default stable
       - run: cargo run --locked -- local --nodes 3 --tls --check
       - run: cargo test --locked --no-fail-fast
+
+  # Checks that take too long for every change, or that can start failing without one.
+  weekly:
+    name: Weekly (${{ matrix.step }})
+    if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
+    runs-on: ubuntu-latest
+    timeout-minutes: 360
+    strategy:
+      fail-fast: false
+      matrix:
+        step: [advisories, attack, libfuzzer, limbo, long]
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - run: rustup toolchain install stable --profile minimal && rustup default stable
+      - if: matrix.step == 'libfuzzer'
+        run: rustup toolchain install nightly --profile minimal
+      - if: matrix.step == 'long'
+        run: sudo .ci/run install && sudo chown -R "$USER" target
+      - run: .ci/run ${{ matrix.step }}
+      - if: failure() && matrix.step == 'libfuzzer'
+        uses: actions/upload-artifact@v4
+        with:
+          name: failing-inputs
+          path: fuzz/artifacts

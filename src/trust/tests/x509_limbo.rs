@@ -1,8 +1,5 @@
-//! Runs the [x509-limbo](https://x509-limbo.com) suite, which isn't part of this repository:
-//!
-//! ```sh
-//! PHALANX_LIMBO=$PWD/limbo.json cargo test --lib x509_limbo -- --ignored --nocapture
-//! ```
+//! Runs the [x509-limbo](https://x509-limbo.com) suite, which isn't part of this repository.
+//! `.ci/run limbo` downloads it, unless `PHALANX_LIMBO` is the path to a copy.
 //!
 //! Each case's trusted certificates become the truststore, and its expected peer name becomes an
 //! identity rule. Cases that need revocation lists or a depth limit are counted separately, since
