@@ -196,6 +196,8 @@ pub mod members {
     #[doc(inline)]
     pub use phalanx_gossip::member::{Generation, MemberRecord, Metadata, Role};
     #[doc(inline)]
+    pub use phalanx_gossip::refusal::Refusal;
+    #[doc(inline)]
     pub use phalanx_gossip::wire::correlation_id::CorrelationId;
     #[doc(inline)]
     pub use phalanx_node::{

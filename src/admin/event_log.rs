@@ -178,6 +178,7 @@ impl EventBuffer {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use phalanx_gossip::refusal::Refusal;
     use phalanx_gossip::wire::refusal::RefusalCode;
 
     fn log_with(events: u64) -> EventLog {
@@ -213,13 +214,8 @@ mod tests {
     #[test]
     fn refusal_events_evict_only_other_refusals() {
         let log = log_with(1);
-        let refused = Event::refused(
-            "127.0.0.1:1".parse().unwrap(),
-            None,
-            RefusalCode::ProtocolViolation,
-            true,
-            None,
-        );
+        let peer = "127.0.0.1:1".parse().unwrap();
+        let refused = Event::Refused(Refusal::by_us(peer, RefusalCode::ProtocolViolation));
         let last = 1 + 2 * EVENTS_MAX as u64;
         for seq in 2..=last {
             log.push(seq, Timestamp::ZERO, &refused);

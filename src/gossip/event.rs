@@ -12,6 +12,7 @@ use std::time::Duration;
 use serde::{Serialize, Serializer};
 
 use crate::member::{ClusterOrigin, Generation, Incarnation, MemberId, MemberRecord};
+use crate::refusal::Refusal;
 use crate::wire::correlation_id::CorrelationId;
 use crate::wire::refusal::RefusalCode;
 
@@ -109,23 +110,13 @@ events! {
         /// merge.
         contact: Option<SocketAddr>,
     },
-    /// A contact point refused this node.
+    /// A join failed because a contact point refused this node, or this node refused it.
     #[non_exhaustive]
     JoinRefused => join_refused {
-        /// The contact point's address.
-        addr: SocketAddr,
-        /// Why the join was refused.
-        code: RefusalCode,
-        /// Why the contact point couldn't dial this node back, if `code` reports a failed
-        /// dial-back.
-        cause: Option<RefusalCode>,
+        /// Who refused whom, and why.
+        refusal: Refusal,
         /// How long this node will wait before retrying, if waiting is all it needs to do.
         after: Option<Duration>,
-        /// The address at which the contact point tried to reach this node, if the dial-back
-        /// failed.
-        dialed_back: Option<SocketAddr>,
-        /// The id under which both nodes logged the connection, if known.
-        correlation: Option<CorrelationId>,
     },
     /// This node left the cluster.
     #[non_exhaustive]
@@ -180,28 +171,12 @@ events! {
     Ready,
     /// This node or a peer refused a connection. Limited to ten events per code per minute, though
     /// `/refusals` counts them all.
-    #[non_exhaustive]
-    Refused => refused {
-        /// The peer's address.
-        peer: SocketAddr,
-        /// The member id the peer claimed, if any.
-        id: Option<MemberId>,
-        /// Why the connection was refused.
-        code: RefusalCode,
-        /// Whether this node refused the peer, rather than the other way around.
-        by_us: bool,
-        /// The id under which both nodes logged the connection, if known.
-        correlation: Option<CorrelationId>,
-    },
+    Refused(Refusal),
     /// This node is stopping because the cluster refused it or a newer generation replaced it.
     #[non_exhaustive]
     Stopped => stopped {
-        /// Why this node can't be a member.
-        code: RefusalCode,
-        /// The address of the last node to refuse this one.
-        addr: Option<SocketAddr>,
-        /// The id under which both nodes logged the refused connection, if known.
-        correlation: Option<CorrelationId>,
+        /// The refusal that stopped this node, or `None` if it was replaced.
+        refusal: Option<Refusal>,
     },
     /// This node and a contact point disagree on TLS, and will stay in separate clusters until all
     /// nodes agree.
@@ -265,6 +240,8 @@ pub struct EventDetails<'a> {
     pub code: Option<RefusalCode>,
     /// Why the contact point couldn't dial this node back.
     pub cause: Option<RefusalCode>,
+    /// The error behind a refusal, if known.
+    pub error: Option<String>,
     /// How long this node will wait before trying to join again.
     #[serde(with = "humantime_serde")]
     pub after: Option<Duration>,
@@ -331,28 +308,24 @@ impl Event {
                     ),
                 )
             },
-            Self::JoinRefused {
-                addr,
-                code,
-                cause,
-                after,
-                dialed_back,
-                correlation,
-            } => EventDetails {
-                addr: Some(*addr),
-                code: Some(*code),
-                cause: *cause,
-                after: *after,
-                correlation: *correlation,
-                ..texts(
-                    Warning,
-                    "a contact point refused to let this node join",
-                    match dialed_back {
-                        Some(at) => format!("contact point {addr} cannot reach this node at {at}"),
-                        None => format!("contact point {addr} refused to let this node join"),
-                    },
-                )
-            },
+            Self::JoinRefused { refusal, after } => {
+                let addr = refusal.peer;
+                let message = if refusal.by_us {
+                    "this node cannot join because it refused a contact point"
+                } else {
+                    "a contact point refused to let this node join"
+                };
+                let text = match refusal.dialed_back {
+                    Some(at) => format!("contact point {addr} cannot reach this node at {at}"),
+                    None if refusal.by_us => format!("this node refused contact point {addr}"),
+                    None => format!("contact point {addr} refused to let this node join"),
+                };
+                EventDetails {
+                    addr: Some(addr),
+                    after: *after,
+                    ..texts(Warning, message, text).with_refusal(refusal)
+                }
+            }
             Self::LeaveFinished { acknowledged } => EventDetails {
                 acknowledged: Some(*acknowledged),
                 ..texts(Info, "left the cluster", "this node left the cluster")
@@ -413,18 +386,13 @@ impl Event {
                 .with_member(id)
             },
             Self::Ready => texts(Info, "ready", "this node is ready"),
-            Self::Refused {
-                peer,
-                id,
-                code,
-                by_us,
-                correlation,
-            } => {
-                let remote = match id {
+            Self::Refused(refusal) => {
+                let Refusal { peer, code, .. } = refusal;
+                let remote = match &refusal.member {
                     Some(id) => format!("member {id} at {peer}"),
                     None => peer.to_string(),
                 };
-                let base = match (by_us, code.is_permanent()) {
+                let base = match (refusal.by_us, code.is_permanent()) {
                     (true, _) => texts(
                         if is_noise(*code) { Debug } else { Warning },
                         "refused a peer",
@@ -443,24 +411,26 @@ impl Event {
                 };
                 EventDetails {
                     peer: Some(*peer),
-                    member: id.as_ref(),
-                    code: Some(*code),
-                    by_us: Some(*by_us),
-                    correlation: *correlation,
-                    ..base
+                    member: refusal.member.as_ref(),
+                    ..base.with_refusal(refusal)
                 }
             }
             Self::Stopped {
-                code,
-                addr,
-                correlation,
+                refusal: Some(refusal),
             } => EventDetails {
-                addr: *addr,
-                code: Some(*code),
-                correlation: *correlation,
+                addr: Some(refusal.peer),
                 ..texts(
                     Error,
-                    "stopping: the cluster refused this node",
+                    "stopping: the join was refused",
+                    "this node stopped permanently",
+                )
+                .with_refusal(refusal)
+            },
+            Self::Stopped { refusal: None } => EventDetails {
+                code: Some(RefusalCode::MemberIdInUse),
+                ..texts(
+                    Error,
+                    "stopping: a newer process replaced this node",
                     "this node stopped permanently",
                 )
             },
@@ -557,6 +527,17 @@ impl<'a> EventDetails<'a> {
         }
     }
 
+    fn with_refusal(self, refusal: &Refusal) -> Self {
+        Self {
+            code: Some(refusal.code),
+            cause: refusal.cause,
+            error: refusal.error(),
+            by_us: Some(refusal.by_us),
+            correlation: refusal.correlation,
+            ..self
+        }
+    }
+
     fn with_record(self, record: &'a MemberRecord) -> Self {
         Self {
             addr: Some(record.addr),
@@ -601,12 +582,11 @@ mod tests {
 
     #[test]
     fn refusal_event_severity_depends_on_refusal_code() {
-        let refused = |code, by_us| Event::Refused {
-            peer: SocketAddr::from(([127, 0, 0, 1], 1)),
-            id: None,
-            code,
-            by_us,
-            correlation: None,
+        let refused = |code, by_us| {
+            Event::Refused(Refusal {
+                by_us,
+                ..Refusal::by_us(([127, 0, 0, 1], 1).into(), code)
+            })
         };
         for (code, by_us, expected) in [
             (RefusalCode::HandshakeFailed, true, Severity::Debug),

@@ -7,8 +7,9 @@
 //! |---|---|---|
 //! | 1 | [`member`] | ids, generations, states, records and their precedence |
 //! | 2 | [`wire`] | datagram and frame formats, and refusal codes |
-//! | 3 | [`event`] | events reported to the application, and their descriptions |
-//! | 4 | [`swim`] | failure detection, suspicions, gossip and syncs |
+//! | 3 | [`refusal`] | who refused whom, and why |
+//! | 4 | [`event`] | events reported to the application, and their descriptions |
+//! | 5 | [`swim`] | failure detection, suspicions, gossip and syncs |
 //!
 //! Each module may only import from lower layers, which a test enforces. There is also a
 //! `fault_injection` module that lets tests break a node on purpose. It requires the
@@ -37,5 +38,6 @@ pub mod event;
 #[doc(hidden)]
 pub mod fault_injection;
 pub mod member;
+pub mod refusal;
 pub mod swim;
 pub mod wire;

@@ -3,14 +3,14 @@
 use std::error::Error;
 use std::fmt;
 use std::io;
-use std::net::{IpAddr, SocketAddr};
+use std::net::IpAddr;
 
 use crate::security::join_token::TokenLoadError;
 use crate::transport::tcp::BindError;
 use phalanx_gossip::member::MemberIdError;
 use phalanx_gossip::member::{ContactPointError, MetadataError};
+use phalanx_gossip::refusal::Refusal;
 use phalanx_gossip::swim::SwimConfigError;
-use phalanx_gossip::wire::correlation_id::CorrelationId;
 use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_protocol::membership::ConnectivityCheckError;
 use phalanx_time::ErrorChain;
@@ -338,73 +338,83 @@ pub enum StopReason {
         /// How many members acknowledged the leave.
         acknowledged: usize,
     },
-    /// The node can't be a member. Either the cluster refused this node, this node doesn't trust
-    /// the cluster, or a newer generation with the same member id is running.
-    #[non_exhaustive]
-    Refused {
-        /// The reason for the refusal.
-        code: RefusalCode,
-        /// The peer's address on the last refused connection.
-        addr: Option<SocketAddr>,
-        /// Whether this node refused the peer, rather than the other way round.
-        by_us: bool,
-        /// The underlying error, if known.
-        detail: Option<String>,
-        /// The id that identifies the connection in both nodes' logs, if known.
-        correlation: Option<CorrelationId>,
-    },
+    /// The node can't join, because the cluster refused it or it doesn't trust the cluster.
+    Refused(Refusal),
+    /// A newer process with the same member id is running.
+    Replaced,
 }
 
-/// Formats the reason as a single line. For [`StopReason::Refused`], this says who refused whom and
-/// gives the code, the cause, the remedy and the id to search for in the peer's log.
-impl fmt::Display for StopReason {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self::Refused {
-            code,
-            addr,
-            by_us,
-            detail,
-            correlation,
-        } = self
-        else {
-            return match self {
-                Self::BindAddrChanged { ip } => write!(
-                    f,
-                    "the host name this node listens on now resolves to {ip}. Restart the node, or \
-                     set host (bind_host in Rust) to 0.0.0.0 and advertisedHost (advertised_host \
-                     in Rust) to the name"
-                ),
-                Self::LeaveTimedOut { .. } => f.write_str(
-                    "it left the cluster, but the leave timed out and unfinished work was \
-                     abandoned",
-                ),
-                Self::Left { .. } => f.write_str("it left the cluster"),
-                _ => f.write_str("it stopped without leaving the cluster"),
-            };
-        };
-        match (addr, by_us) {
-            (Some(addr), true) => write!(f, "this node cannot join because it refused {addr}")?,
-            (Some(addr), false) => write!(f, "{addr} refused this node")?,
-            (None, _) => f.write_str("the cluster refused this node")?,
+impl StopReason {
+    pub(crate) fn from_refusal(refusal: Option<Refusal>) -> Self {
+        refusal.map_or(Self::Replaced, Self::Refused)
+    }
+
+    /// Suggests how to keep the node running next time, if something needs fixing.
+    #[must_use]
+    pub const fn remedy(&self) -> Option<&'static str> {
+        match self {
+            Self::BindAddrChanged { .. } => {
+                Some("restart the node, or set host to 0.0.0.0 and advertisedHost to the name")
+            }
+            Self::Refused(refusal) => Some(refusal.remedy()),
+            Self::Replaced => Some(RefusalCode::MemberIdInUse.help().remedy),
+            Self::Aborted | Self::LeaveTimedOut { .. } | Self::Left { .. } => None,
         }
-        let cause = code.describe(*by_us, detail.as_deref());
-        write!(f, ": {code}: {cause}; {}", code.help().remedy)?;
-        if let Some(id) = correlation {
-            write!(f, ". Search the peer's log for {id}")?;
+    }
+
+    /// Formats the reason, the remedy and the id to search for in the peer's log as one line.
+    pub(crate) fn explain(&self) -> String {
+        let mut text = self.to_string();
+        if let Some(remedy) = self.remedy() {
+            text += &format!("; {remedy}");
         }
-        Ok(())
+        if let Self::Refused(refusal) = self
+            && let Some(id) = refusal.correlation
+        {
+            text += &format!(". Search the peer's log for {id}");
+        }
+        text
     }
 }
 
-/// Explains an `UnknownIssuer` refusal received from another node.
-pub(super) fn unknown_issuer_detail(authority: &str) -> String {
-    format!("the other node does not trust {authority}, which signed this node's certificate")
+impl fmt::Display for StopReason {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Aborted => f.write_str("it stopped without leaving the cluster"),
+            Self::BindAddrChanged { ip } => {
+                write!(f, "the host name this node listens on now resolves to {ip}")
+            }
+            Self::LeaveTimedOut { .. } => f.write_str(
+                "it left the cluster, but the leave timed out and unfinished work was abandoned",
+            ),
+            Self::Left { .. } => f.write_str("it left the cluster"),
+            Self::Refused(refusal) if refusal.by_us => write!(
+                f,
+                "this node cannot join because it refused {}: {}",
+                refusal.peer,
+                refusal.reason()
+            ),
+            Self::Refused(refusal) => refusal.fmt(f),
+            Self::Replaced => write!(
+                f,
+                "a newer process with the same member id replaced this node: {}",
+                RefusalCode::MemberIdInUse
+            ),
+        }
+    }
 }
 
 /// Error returned when waiting on a node that has stopped.
 #[derive(Clone, PartialEq, Eq, thiserror::Error)]
 #[error("the node has stopped: {0}")]
 pub struct NodeStopped(pub StopReason);
+
+/// Includes the remedy, since this is what users see when `main` returns the error.
+impl fmt::Debug for NodeStopped {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "the node has stopped: {}", self.0.explain())
+    }
+}
 
 /// Error returned when certificates can't be reloaded. The node keeps its current ones.
 #[derive(thiserror::Error)]
@@ -454,7 +464,6 @@ pub enum CertCheckError {
 phalanx_time::debug_as_text! {
     StartError, remedy;
     ConfigFieldError;
-    NodeStopped;
     ReloadError;
     CertCheckError;
 }
@@ -471,6 +480,7 @@ pub(crate) fn not_zero(is_nonzero: bool) -> Result<(), ConfigFieldError> {
 mod tests {
     use super::*;
     use crate::Node;
+    use phalanx_gossip::wire::correlation_id::CorrelationId;
 
     #[tokio::test]
     async fn start_error_prints_cause_once() {
@@ -495,14 +505,15 @@ mod tests {
     #[test]
     fn refusal_message_names_peer_code_and_remedy() {
         let id = CorrelationId::from_random(b"");
-        let refused = |by_us| StopReason::Refused {
-            code: RefusalCode::TokenMismatch,
-            addr: "127.0.0.1:1".parse().ok(),
-            by_us,
-            detail: Some("a detail".to_owned()),
-            correlation: Some(id),
+        let refused = |by_us| {
+            let mut refusal =
+                Refusal::by_us(([127, 0, 0, 1], 1).into(), RefusalCode::TokenMismatch);
+            refusal.by_us = by_us;
+            refusal.detail = Some("a detail".to_owned());
+            refusal.correlation = Some(id);
+            StopReason::Refused(refusal)
         };
-        let line = refused(false).to_string();
+        let line = refused(false).explain();
         assert!(line.ends_with(&format!("for {id}")), "{line}");
         assert!(
             line.starts_with("127.0.0.1:1 refused this node: TokenMismatch: "),
@@ -513,7 +524,7 @@ mod tests {
             "{line}"
         );
         assert!(line.contains(" (a detail); "), "{line}");
-        let line = refused(true).to_string();
+        let line = refused(true).explain();
         let prefix = "this node cannot join because it refused 127.0.0.1:1: TokenMismatch: ";
         assert!(line.starts_with(&format!("{prefix}a detail; ")), "{line}");
     }

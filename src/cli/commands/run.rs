@@ -30,6 +30,7 @@ use crate::term::output::warnings;
 use phalanx_admin::{AdminServer, LEAVE_TIMEOUT};
 use phalanx_config::{ConfigReloadError, LoadedConfig, ReloadableConfig, TrustOverlap};
 use phalanx_gossip::member::Role;
+use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_node::{EventStream, Node, ReloadError, StopReason};
 
 /// The maximum number of tokio workers. The protocol runs in a single task, so more wouldn't help.
@@ -306,27 +307,23 @@ async fn reload(node: &Node, configuration: &ReloadableConfig) {
 }
 
 fn exit_status(log: &Logger, reason: &StopReason) -> Result<ExitStatus, CommandError> {
+    let mut report = ErrorReport::from(reason.to_string());
+    report.help = reason.remedy().map(str::to_owned);
     match reason {
         // The node has already logged any timeout, and a supervisor shouldn't mistake it for a
         // crash.
         StopReason::Left { .. } | StopReason::LeaveTimedOut { .. } => Ok(ExitStatus::Success),
-        StopReason::BindAddrChanged { .. } => Err(CommandError::new(
-            ExitStatus::CannotStart,
-            reason.to_string(),
-        )),
-        StopReason::Refused {
-            code, correlation, ..
-        } => {
-            let mut reason = reason.clone();
-            if let StopReason::Refused { correlation, .. } = &mut reason {
-                // Leave the correlation id out of the message, since the note below covers it.
-                *correlation = None;
-            }
-            let report = ErrorReport {
-                note: correlation.map(|id| format!("search the peer's log for {id}")),
-                ..ErrorReport::split(&reason.to_string(), Some(code.help().remedy))
-            };
-            log.refusal(&report, *code, *correlation);
+        StopReason::BindAddrChanged { .. } => {
+            Err(CommandError::new(ExitStatus::CannotStart, report))
+        }
+        StopReason::Refused(refusal) => {
+            let correlation = refusal.correlation;
+            report.note = correlation.map(|id| format!("search the peer's log for {id}"));
+            log.refusal(&report, refusal.code, correlation);
+            Ok(ExitStatus::Refused)
+        }
+        StopReason::Replaced => {
+            log.refusal(&report, RefusalCode::MemberIdInUse, None);
             Ok(ExitStatus::Refused)
         }
         _ => {

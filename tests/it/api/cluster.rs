@@ -215,7 +215,7 @@ async fn until_live(node: &Node, count: usize) {
 /// Waits for `node` to be permanently refused and returns the refusal code.
 async fn refusal_code(node: &Node) -> RefusalCode {
     match with_timeout(node.joined()).await {
-        Err(NodeStopped(StopReason::Refused { code, .. })) => code,
+        Err(NodeStopped(StopReason::Refused(refusal))) => refusal.code,
         other => panic!("not refused: {other:?}"),
     }
 }

@@ -12,7 +12,7 @@ use crate::term::terminal::ProgressLine;
 use phalanx_gossip::member::Role;
 use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_node::startup::dry_run::{
-    ClockSkew, DryRunAttempt, DryRunFailure, DryRunReport, dry_run_joins,
+    ClockSkew, DryRunAttempt, DryRunFailure, DryRunReport, DryRunStep, dry_run_joins,
 };
 use phalanx_node::transport::tls::parameters::TlsParameters;
 use phalanx_time::UtcDateTime;
@@ -76,7 +76,7 @@ fn entries(report: &DryRunReport) -> Vec<Value> {
                 "code": failure.map(|failure| failure.code),
                 "contact": contact,
                 "address": address,
-                "step": failure.map(|failure| failure.step),
+                "step": failure.map(|failure| failure.step.to_string()),
                 "by_us": failure.map(|failure| failure.by_us),
                 "cause": failure.and_then(|failure| failure.cause),
                 "dialed_back": failure.and_then(|failure| failure.dialed_back),
@@ -115,7 +115,7 @@ fn detail(failure: &DryRunFailure) -> String {
 
 fn remedy(failure: &DryRunFailure) -> String {
     match failure.step {
-        "resolve" => NO_ADDRESS.to_owned(),
+        DryRunStep::Resolve => NO_ADDRESS.to_owned(),
         _ => failure
             .code
             .root_cause(failure.cause)
@@ -246,14 +246,14 @@ fn describe_skew(skew: ClockSkew) -> String {
 }
 
 /// Describes the step at which a join failed, worded to follow "FAILS".
-fn describe_step(step: &str) -> &str {
+const fn describe_step(step: DryRunStep) -> &'static str {
     match step {
-        "resolve" => "to resolve",
-        "connect" => "to connect",
-        "secure" => "the TLS handshake",
-        "authenticate" => "the identity check",
-        "dial back" => "the dial-back check",
-        _ => "to join",
+        DryRunStep::Resolve => "to resolve",
+        DryRunStep::Connect => "to connect",
+        DryRunStep::Secure => "the TLS handshake",
+        DryRunStep::Authenticate => "the identity check",
+        DryRunStep::DialBack => "the dial-back check",
+        DryRunStep::Validate => "to join",
     }
 }
 
@@ -265,7 +265,7 @@ fn describe_cause(failure: &DryRunFailure) -> String {
         ConnectionClosed | HandshakeFailed | HandshakeTimeout | Unreachable
     );
     let who = match failure.by_us {
-        _ if is_lost || matches!(failure.step, "resolve" | "connect") => "",
+        _ if is_lost || matches!(failure.step, DryRunStep::Resolve | DryRunStep::Connect) => "",
         true => ". This node refused the peer",
         false => ". The peer refused this node",
     };

@@ -1,5 +1,6 @@
 //! The results of a dry run, broken down by contact point and address.
 
+use std::fmt;
 use std::io;
 use std::net::SocketAddr;
 
@@ -61,10 +62,8 @@ pub struct DryRunAttempt {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct DryRunFailure {
-    /// The step that failed: `resolve`, `connect`, `secure` (the TLS handshake), `authenticate`
-    /// (both sides prove their identity), `validate` (the contact point checks the join request) or
-    /// `dial back` (the contact point connects to the advertised address).
-    pub step: &'static str,
+    /// The step that failed.
+    pub step: DryRunStep,
     /// The refusal code.
     pub code: RefusalCode,
     /// Why the contact point couldn't dial back.
@@ -76,6 +75,36 @@ pub struct DryRunFailure {
     pub by_us: bool,
     /// Further details, if available.
     pub detail: Option<String>,
+}
+
+/// The steps of a join, in order.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum DryRunStep {
+    /// Looking up the contact point's name.
+    Resolve,
+    /// Opening a TCP connection.
+    Connect,
+    /// The TLS handshake.
+    Secure,
+    /// Both sides prove their identity.
+    Authenticate,
+    /// The contact point checks the join request.
+    Validate,
+    /// The contact point connects to the advertised address.
+    DialBack,
+}
+
+impl fmt::Display for DryRunStep {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(match self {
+            Self::Resolve => "resolve",
+            Self::Connect => "connect",
+            Self::Secure => "secure",
+            Self::Authenticate => "authenticate",
+            Self::Validate => "validate",
+            Self::DialBack => "dial back",
+        })
+    }
 }
 
 impl DryRunAttempt {
@@ -96,7 +125,7 @@ impl DryRunAttempt {
     pub(crate) fn unresolved(error: &io::Error) -> Self {
         Self {
             failure: Some(DryRunFailure {
-                step: "resolve",
+                step: DryRunStep::Resolve,
                 code: RefusalCode::Unreachable,
                 detail: Some(error.to_string()),
                 ..DryRunFailure::new()
@@ -110,7 +139,7 @@ impl DryRunFailure {
     /// Creates the default failure, for a peer that didn't respond in time.
     pub(crate) const fn new() -> Self {
         Self {
-            step: "connect",
+            step: DryRunStep::Connect,
             code: RefusalCode::HandshakeTimeout,
             cause: None,
             dialed_back: None,

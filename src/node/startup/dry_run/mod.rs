@@ -17,7 +17,7 @@ use futures_util::future::join_all;
 
 pub use crate::driver::dry_run::clock_skew::ClockSkew;
 pub use crate::driver::dry_run::own_certificate::OwnCertificate;
-pub use crate::driver::dry_run::report::{DryRunAttempt, DryRunFailure, DryRunReport};
+pub use crate::driver::dry_run::report::{DryRunAttempt, DryRunFailure, DryRunReport, DryRunStep};
 
 use super::start::assemble;
 use crate::config::NodeConfig;

@@ -4,11 +4,10 @@
 //! documentation.
 //!
 //! Other nodes can trigger some lines at any rate: outsiders by connecting, and members by
-//! repeatedly failing and recovering. A [`LogLimiter`] rate-limits those lines. Member events are
-//! still published when their lines are suppressed, so that events and views always agree. Counters
-//! are never limited.
+//! repeatedly failing and recovering. A [`LogLimiter`] rate-limits those lines. This has no
+//! effect on events or counters.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::BTreeSet;
 use std::io;
 use std::net::SocketAddr;
 
@@ -19,15 +18,10 @@ use crate::runtime::system::resource_limit_remedy;
 use crate::transport::LinkError;
 use phalanx_gossip::event::{Event, EventDetails, Severity};
 use phalanx_gossip::member::{Generation, Incarnation, MemberId};
-use phalanx_gossip::wire::correlation_id::CorrelationId;
 use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_time::{ErrorChain, Timestamp};
 use tracing::Level;
 use tracing::field::display;
-
-/// How many recent refusals to remember. Trying every contact point once produces fewer refusals
-/// than this.
-const REFUSALS_MAX: usize = 64;
 
 /// The `tracing` target for the line logged when a refusal stops the node.
 ///
@@ -54,23 +48,11 @@ pub(crate) struct NodeLog {
     limiter: LogLimiter<(Level, &'static str, RefusalCode)>,
     /// Limits each kind of line per member, so that a run of suspicions can't hide a death.
     member_limiter: LogLimiter<(Level, &'static str, MemberId)>,
-    /// Recent refusals in either direction, newest first.
-    refusals: VecDeque<LoggedRefusal>,
     /// Codes whose remedy has already been logged.
     explained: BTreeSet<RefusalCode>,
     /// A refused join whose line is being held back, so that if it stops the node, a single line
     /// can report both.
     refused_join: Option<Event>,
-}
-
-/// The details of a refusal, kept for later log lines such as the node's final one.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct LoggedRefusal {
-    pub(crate) correlation: Option<CorrelationId>,
-    /// Whether this node refused the peer, rather than the other way round.
-    pub(crate) by_us: bool,
-    /// The underlying error, if known.
-    pub(crate) detail: Option<String>,
 }
 
 impl NodeLog {
@@ -79,7 +61,6 @@ impl NodeLog {
             node,
             limiter: LogLimiter::new(),
             member_limiter: LogLimiter::new(),
-            refusals: VecDeque::new(),
             explained: BTreeSet::new(),
             refused_join: None,
         }
@@ -172,25 +153,15 @@ impl NodeLog {
         }
     }
 
-    /// Logs an event, subject to rate limits, and returns whether to publish it. The only events
-    /// left unpublished are refusals over the limit, since outsiders could otherwise flood
-    /// subscribers with them.
-    pub(crate) fn event(&mut self, now: Timestamp, event: &Event) -> bool {
-        self.record_dial_back(event);
-        if let Event::Stopped {
-            code,
-            addr,
-            correlation,
-            ..
-        } = *event
-        {
-            self.stopped(code, addr, correlation);
-            return true;
+    /// Logs an event, subject to rate limits.
+    pub(crate) fn event(&mut self, now: Timestamp, event: &Event) {
+        if let Event::Stopped { refusal, .. } = event {
+            return self.stopped(&event.details(), &StopReason::from_refusal(refusal.clone()));
         }
         self.flush();
         if matches!(event, Event::JoinRefused { .. }) {
             self.refused_join = Some(event.clone());
-            return true;
+            return;
         }
         let mut details = event.details();
         // Nodes that start together may form separate clusters until DNS lists all their addresses.
@@ -200,16 +171,16 @@ impl NodeLog {
             details.severity = Severity::Info;
         }
         let level = level_of(details.severity);
-        if let Event::Refused { code, .. } = event
-            && !self.allow(now, level, details.message, *code)
+        if let Event::Refused(refusal) = event
+            && !self.allow(now, level, details.message, refusal.code)
         {
-            return false;
+            return;
         }
         if let Some(member) = unstable_member(event) {
             self.report_suppressed(now);
             let kind = (level, details.message, member.clone());
             if !self.member_limiter.allow(now, kind) {
-                return true;
+                return;
             }
         }
         // Only the refusing node knows the details, and its operator may be the one who needs to
@@ -219,7 +190,6 @@ impl NodeLog {
             .code
             .filter(|code| is_ours && self.explained.insert(*code));
         self.write(&details, remedy);
-        true
     }
 
     /// Logs the refused join that [`Self::event`] held back, if any. Call this once the state
@@ -228,81 +198,28 @@ impl NodeLog {
         let Some(event) = self.refused_join.take() else {
             return;
         };
-        let mut details = event.details();
-        if self.refusal(details.correlation).by_us {
-            details.message = "this node cannot join because it refused a contact point";
-        }
+        let details = event.details();
         let code = details.code.map(|code| code.root_cause(details.cause));
         let remedy = code.filter(|code| self.explained.insert(*code));
         self.write(&details, remedy);
     }
 
     /// Logs why the node is stopping, in place of the refusal that caused it.
-    fn stopped(
-        &mut self,
-        code: RefusalCode,
-        addr: Option<SocketAddr>,
-        correlation: Option<CorrelationId>,
-    ) {
+    fn stopped(&mut self, details: &EventDetails<'_>, reason: &StopReason) {
         self.refused_join
-            .take_if(|event| event.details().addr == addr);
+            .take_if(|event| event.details().addr == details.addr);
         self.flush();
-        let reason = self.stop_reason(code, addr, correlation);
-        let correlation = correlation.map(display);
-        tracing::error!(target: STOP_LOG_TARGET, %code, correlation, node = %self.node, "{reason}");
-    }
-
-    /// Builds the stop reason for [`Event::Stopped`], adding any details recorded for the refusal.
-    pub(crate) fn stop_reason(
-        &self,
-        code: RefusalCode,
-        addr: Option<SocketAddr>,
-        correlation: Option<CorrelationId>,
-    ) -> StopReason {
-        let LoggedRefusal { by_us, detail, .. } = self.refusal(correlation);
-        StopReason::Refused {
-            code,
-            addr,
-            by_us,
-            detail,
-            correlation,
-        }
+        let code = details.code.map(display);
+        let correlation = details.correlation.map(display);
+        let reason = reason.explain();
+        tracing::error!(target: STOP_LOG_TARGET, code, correlation, node = %self.node, "{reason}");
     }
 
     /// Logs, at debug level, an event that isn't delivered to the application.
-    pub(crate) fn suppressed_event(&mut self, event: &Event) {
-        self.record_dial_back(event);
+    pub(crate) fn suppressed_event(&self, event: &Event) {
         let mut details = event.details();
         details.severity = Severity::Debug;
         self.write(&details, None);
-    }
-
-    /// Looks up the details recorded for a refused connection.
-    pub(crate) fn refusal(&self, correlation: Option<CorrelationId>) -> LoggedRefusal {
-        let found = self
-            .refusals
-            .iter()
-            .find(|refusal| refusal.correlation == correlation);
-        found.cloned().unwrap_or_default()
-    }
-
-    /// Remembers a refusal for later log lines. Call this before logging its event.
-    pub(crate) fn record_refusal(&mut self, refusal: LoggedRefusal) {
-        self.refusals.truncate(REFUSALS_MAX);
-        self.refusals.push_front(refusal);
-    }
-
-    /// Explains the latest refusal if it was caused by a failed dial-back.
-    fn record_dial_back(&mut self, event: &Event) {
-        if let Event::JoinRefused {
-            dialed_back: Some(addr),
-            ..
-        } = event
-            && let Some(refusal) = self.refusals.front_mut()
-        {
-            let detail = format!("the contact point cannot reach this node at {addr}");
-            refusal.detail.get_or_insert(detail);
-        }
     }
 
     /// Reports how many lines were suppressed in each window that has expired, at the same level as
@@ -336,9 +253,6 @@ impl NodeLog {
     /// Writes an event's log line, including the remedy for `refused` if one is given.
     fn write(&self, details: &EventDetails<'_>, refused: Option<RefusalCode>) {
         let remedy = refused.map(|code| code.help().remedy_and_command());
-        let error = details
-            .code
-            .and_then(|_| self.refusal(details.correlation).detail);
         // Only nest the line under the current connection's span if it is about that connection.
         // Other events just happen to occur while it is being handled.
         let parent = details
@@ -358,7 +272,7 @@ impl NodeLog {
             cause = details.cause.map(display),
             after = details.after.map(tracing::field::debug),
             correlation = details.correlation.map(display),
-            error,
+            error = details.error.as_deref(),
             acknowledged = details.acknowledged,
             cluster = details.cluster.map(|cluster| display(cluster.describe())),
             merged = details.merged.map(|merged| display(merged.describe())),

@@ -30,12 +30,12 @@ fn member_events(id: &str) -> [Event; 6] {
 }
 
 #[test]
-fn member_events_are_published_while_their_lines_are_limited() {
+fn member_lines_are_limited_per_member() {
     let mut log = NodeLog::new(MemberId::new("1").unwrap());
     for (id, rounds) in [("2", 100), ("3", LINES_MAX)] {
         for _ in 0..rounds {
             for event in member_events(id) {
-                assert!(log.event(Timestamp::ZERO, &event), "{event:?}");
+                log.event(Timestamp::ZERO, &event);
             }
         }
     }
@@ -63,20 +63,4 @@ fn suppressed_lines_keep_their_level() {
     let suppressed = log.limiter.take_suppressed(Timestamp::ZERO + WINDOW);
     let levels = BTreeSet::from_iter(suppressed.iter().map(|((level, ..), _)| *level));
     assert_eq!(levels, BTreeSet::from([Level::INFO, Level::WARN]));
-}
-
-#[test]
-fn excess_refusals_are_not_published() {
-    let mut log = NodeLog::new(MemberId::new("1").unwrap());
-    let refused = Event::refused(
-        ([10, 0, 0, 9], 40_000).into(),
-        None,
-        RefusalCode::UnknownIssuer,
-        true,
-        None,
-    );
-    for round in 0..100 {
-        assert_eq!(log.event(Timestamp::ZERO, &refused), round < LINES_MAX);
-    }
-    assert!(log.event(Timestamp::ZERO + WINDOW, &refused));
 }
