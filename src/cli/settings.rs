@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 
+use phalanx_config::schema::{SettingSpec, table};
 use phalanx_config::{ConfigError, FlagValue, LoadedConfig};
 use phalanx_gossip::member::Role;
 
@@ -42,51 +43,42 @@ impl SettingArgs {
 
     /// Translates the flags into settings.
     pub(crate) fn flags(&self, role: Role) -> Vec<FlagValue> {
-        let cluster = format!("zeebe.{role}.cluster");
-        let (id, network) = match role {
-            Role::Broker => ("nodeId", "zeebe.broker.network.internalApi"),
-            Role::Gateway => ("memberId", cluster.as_str()),
+        let (id, advertised): (&SettingSpec, _) = match role {
+            Role::Broker => (&table::NODE_ID, &table::INTERNAL_ADVERTISED_HOST),
+            Role::Gateway => (&table::MEMBER_ID, &table::ADVERTISED_HOST),
         };
         let (host, port) = split_address(self.bind.as_deref());
         let (advertised_host, advertised_port) = split_address(self.advertise.as_deref());
         // Setting a broker's `internalApi.host` would also override `network.advertisedHost`. To
         // avoid that, `--bind` clears `internalApi.host` and sets `network.host` instead.
-        let (host_prefix, reset) = match role {
-            Role::Broker => ("zeebe.broker.network", host.and(Some(""))),
-            Role::Gateway => (network, None),
-        };
+        let reset = (host.is_some() && role == Role::Broker).then_some("");
         let contacts = self.join.iter().flat_map(|list| list.split(','));
         let contacts: Vec<_> = contacts.map(with_default_host).collect();
         let contacts = (!contacts.is_empty()).then(|| contacts.join(","));
-        [
-            ("--id", cluster.as_str(), id, self.id.as_deref()),
-            ("--bind", host_prefix, "host", host),
-            ("--bind", network, "host", reset),
-            ("--bind", network, "port", port),
-            ("--advertise", network, "advertisedHost", advertised_host),
-            ("--advertise", network, "advertisedPort", advertised_port),
-            (
-                "--join",
-                &cluster,
-                "initialContactPoints",
-                contacts.as_deref(),
-            ),
+        let flags: [(_, &SettingSpec, _); _] = [
+            ("--id", id, self.id.as_deref()),
+            ("--bind", &table::HOST, host),
+            ("--bind", &table::INTERNAL_HOST, reset),
+            ("--bind", &table::PORT, port),
+            ("--advertise", advertised, advertised_host),
+            ("--advertise", &table::ADVERTISED_PORT, advertised_port),
+            ("--join", &table::CONTACT_POINTS, contacts.as_deref()),
             (
                 "--management-port",
-                "management.server",
-                "port",
+                &table::ADMIN_PORT,
                 self.management_port.as_deref(),
             ),
-        ]
-        .into_iter()
-        .filter_map(|(flag, prefix, name, value)| {
-            Some(FlagValue {
-                flag,
-                key: format!("{prefix}.{name}"),
-                value: value?.to_owned(),
+        ];
+        flags
+            .into_iter()
+            .filter_map(|(flag, row, value)| {
+                Some(FlagValue {
+                    flag,
+                    key: row.key(role),
+                    value: value?.to_owned(),
+                })
             })
-        })
-        .collect()
+            .collect()
     }
 }
 

@@ -3,6 +3,7 @@
 use std::net::IpAddr;
 use std::path::PathBuf;
 
+use crate::schema::{SettingKey, table};
 use phalanx_node::JoinTokenSource;
 use phalanx_trust::TlsConfig;
 
@@ -39,20 +40,20 @@ impl AdminConfig {
     /// on `ip`. Loopback addresses are always allowed.
     #[doc(hidden)]
     #[must_use]
-    pub fn missing_auth(&self, ip: IpAddr) -> Option<&'static str> {
+    pub fn missing_auth(&self, ip: IpAddr) -> Option<&'static SettingKey> {
         let is_protected = self.token.is_some() || ip.to_canonical().is_loopback();
-        (!is_protected).then_some("management.server.token")
+        (!is_protected).then(|| table::ADMIN_TOKEN.only_key())
     }
 
     /// Returns the setting, if any, that must be configured before the metrics port may listen on
     /// `ip`. Metrics must either be public or be protected by a token or client certificates.
     #[doc(hidden)]
     #[must_use]
-    pub fn missing_metrics_auth(&self, ip: IpAddr) -> Option<&'static str> {
+    pub fn missing_metrics_auth(&self, ip: IpAddr) -> Option<&'static SettingKey> {
         let is_open = !self.metrics_public && !self.has_client_ca();
         self.missing_auth(ip)
             .filter(|_| is_open)
-            .map(|_| "management.server.metricsPublic")
+            .map(|_| table::METRICS_PUBLIC.only_key())
     }
 }
 

@@ -1,6 +1,5 @@
 //! Errors and warnings produced while loading the configuration.
 
-use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::{fmt, io};
 
@@ -116,7 +115,7 @@ pub(super) struct Diagnostics {
     pub(super) has_own_section: bool,
     /// Where the first setting for the other role was found.
     pub(super) other_section: Option<SettingSource>,
-    /// Warnings about protections configured for the other role, keyed by the path of this role's
+    /// Warnings about protections configured for the other role, each with this role's
     /// equivalent setting. A warning is only reported if this role's setting is missing.
-    pub(super) other_access_control: BTreeMap<&'static str, Diagnostic>,
+    pub(super) other_access_control: Vec<(&'static SettingKey, Diagnostic)>,
 }

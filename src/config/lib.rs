@@ -8,19 +8,20 @@
 //! | module | responsibility |
 //! |---|---|
 //! | `spelling`, `value` | key spellings, value types and their parsers |
-//! | `admin`, `draft` | the configuration types that settings are written to |
-//! | [`schema`] | every key, with its type and default |
+//! | `admin` | the management port's configuration types |
+//! | [`schema`] | every setting, with its typed handle and default |
 //! | `diagnostic`, `lint` | errors, warnings and checks for likely mistakes |
 //! | [`source`] | raw values from YAML and the environment |
 //! | `settings` | precedence between sources, and parsed values |
+//! | `assemble` | copying values into the configuration |
 //! | `validate` | checks that span several settings |
 //! | `load`, `embed`, `reload` | the entry points (start here) |
 //!
 //! Run the tests with `cargo test -p phalanx-config`.
 
 mod admin;
+mod assemble;
 mod diagnostic;
-mod draft;
 mod embed;
 mod lint;
 mod load;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use crate::admin::AdminConfig;
 use crate::diagnostic::{ConfigError, Diagnostic, Diagnostics};
-use crate::schema::{Setting, suffix};
+use crate::schema::{Setting, table};
 use crate::settings::ResolvedSettings;
 use crate::source::origin::SettingSource;
 use crate::source::read_text;
@@ -39,10 +39,11 @@ impl LoadedConfig {
         let missing = |setting: &Setting| {
             let key = setting.key;
             let is_effective = has_tls || !key.needs_tls();
-            if key.spec.kind != ValueKind::Path || !is_effective || !setting.is_set() {
+            if key.spec.kind != ValueKind::Path || !is_effective {
                 return None;
             }
-            let file = path::absolute(setting.text()).unwrap_or_else(|_| setting.path());
+            let file = setting.values().next()?.as_text()?;
+            let file = path::absolute(file).unwrap_or_else(|_| file.into());
             let text = format!("file {} does not exist", file.display());
             (!file.exists()).then(|| Diagnostic::new(Some(key), &setting.source, text, ""))
         };
@@ -134,10 +135,7 @@ fn resolve(
     overrides.retain(|raw| !has_flag(raw));
     overrides.extend(from_flags);
     let settings = ResolvedSettings::resolve(section, from_file, &overrides, &mut diagnostics);
-    let is_switch_set = !settings
-        .by_suffix(suffix!(".security.enabled"))
-        .source
-        .is_default();
+    let is_switch_set = settings.setting(&table::TLS_ENABLED).is_explicit();
     for unknown in std::mem::take(&mut diagnostics.unknown) {
         unknown.report(section, is_switch_set, &mut diagnostics);
     }

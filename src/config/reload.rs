@@ -7,7 +7,7 @@ use parking_lot::Mutex;
 
 use crate::diagnostic::ConfigError;
 use crate::load::{LoadedConfig, environment, load_with_flags};
-use crate::schema::{KeySuffix, suffix};
+use crate::schema::{SettingKey, table};
 use crate::settings::ResolvedSettings;
 use crate::source::reader::FlagValue;
 use phalanx_gossip::member::Role;
@@ -147,14 +147,18 @@ impl ReloadableConfig {
         // A join token in a contact point applies to the whole node, so changing it requires a
         // restart.
         let has_same_token = contact_token(&current) == contact_token(&settings);
-        let is_contacts = |key: &str| CONTACT_POINTS.matches(key) && has_same_token;
         // TLS can't be toggled at run time. If the TLS switch has changed, the other TLS settings
         // must wait for the restart too.
-        let has_same_switch = !changed.iter().any(|key| key.ends_with(".security.enabled"));
-        let is_applied = |key: &str| (has_same_switch && is_reloadable(key)) || is_contacts(key);
-        let has_new_contacts = changed.iter().any(|key| is_contacts(key));
+        let has_same_switch = !changed.iter().any(|key| key.is_tls_switch());
+        let is_applied = |key: &SettingKey| {
+            key.spec.is_reloadable
+                && (has_same_switch || !key.needs_tls())
+                && (has_same_token || !key.is(&table::CONTACT_POINTS))
+        };
         let (applied, needs_restart): (Vec<_>, Vec<_>) =
             changed.into_iter().partition(|key| is_applied(key));
+        let has_new_contacts = applied.iter().any(|key| key.is(&table::CONTACT_POINTS));
+        let (applied, needs_restart) = (paths(&applied), paths(&needs_restart));
         if !needs_restart.is_empty() {
             let settings = needs_restart.join(", ");
             tracing::warn!(settings, "changed settings need a restart");
@@ -192,96 +196,12 @@ impl ReloadableConfig {
     }
 }
 
-const CONTACT_POINTS: KeySuffix = suffix!(".initialContactPoints");
+fn paths(keys: &[&SettingKey]) -> Vec<String> {
+    keys.iter().map(|key| key.path.clone()).collect()
+}
 
 /// Returns the join token embedded in the contact points, if any.
-fn contact_token(settings: &ResolvedSettings) -> Option<&Secret> {
-    let mut contacts = settings.by_suffix(CONTACT_POINTS).contacts();
-    contacts.find_map(|(contact, _)| contact.token.as_ref())
-}
-
-/// Returns whether `key` is a TLS setting that can change at run time. A test checks this against
-/// the options each setting affects.
-fn is_reloadable(key: &str) -> bool {
-    let (_, name) = key.split_once(".security.").unwrap_or_default();
-    RELOADABLE.iter().any(|reloaded| name.starts_with(reloaded))
-}
-
-/// Prefixes of the reloadable settings under `security`.
-const RELOADABLE: [&str; 11] = [
-    "certificateChain",
-    "clientAuth",
-    "filePermissions",
-    "hostnameVerification",
-    "keyStore.",
-    "peerIdentity.",
-    "privateKey",
-    "requirePostQuantum",
-    "revokedCertificates",
-    "systemRoots",
-    "trustedCertificates",
-];
-
-#[cfg(test)]
-mod tests {
-    use std::collections::BTreeMap;
-
-    use super::*;
-    use crate::load::load;
-    use crate::schema;
-    use phalanx_trust::TlsConfig;
-
-    const SECTION: &str = "zeebe.broker.network.security.";
-
-    fn options(variables: &[(&str, &str)]) -> TlsConfig {
-        let own = [
-            ("ZEEBE_BROKER_NETWORK_SECURITY_ENABLED", "true"),
-            ("ZEEBE_BROKER_NETWORK_SECURITY_CERTIFICATECHAINPATH", "a"),
-            ("ZEEBE_BROKER_NETWORK_SECURITY_PRIVATEKEYPATH", "a"),
-        ];
-        let last_of_each: BTreeMap<_, _> = own
-            .iter()
-            .chain(variables)
-            .map(|(name, value)| ((*name).to_owned(), (*value).to_owned()))
-            .collect();
-        let loaded = load(Role::Broker, None, last_of_each.into_iter());
-        match loaded.unwrap().node.tls {
-            Some(TlsSource::Files(options)) => *options,
-            other => panic!("{other:?}"),
-        }
-    }
-
-    /// A setting is reloadable if and only if it changes the `TlsConfig`.
-    #[test]
-    fn only_tls_config_settings_are_marked_reloadable() {
-        let before = options(&[]);
-        let mut checked = 0;
-        for key in schema::keys_of(Role::Broker) {
-            let Some(name) = key.path.strip_prefix(SECTION) else {
-                assert!(!is_reloadable(&key.path), "{}", key.path);
-                continue;
-            };
-            let value = match name {
-                // Skip the switch, and the settings that would conflict with the two PEM paths.
-                "enabled" | "certificateChain" | "privateKey" => continue,
-                name if name.starts_with("keyStore.") => continue,
-                "clientAuth" => "required",
-                "dialBack" => "off",
-                "filePermissions" => "refuse",
-                "hostnameVerification" => "require",
-                "onCertificateExpiry" => "evict",
-                "peerIdentity.ip" => "10.0.0.1",
-                "peerIdentity.uri" => "spiffe://example.org/1",
-                "privateKeyPasswordFile" => "/other",
-                "requirePostQuantum" | "systemRoots" => "true",
-                "handshakeTimeout" | "reloadInterval" => "20s",
-                "trustOverlap" => "2h",
-                _ => "other",
-            };
-            let after = options(&[(&key.variable, value)]);
-            assert_eq!(is_reloadable(&key.path), after != before, "{name}");
-            checked += 1;
-        }
-        assert!(checked > 15, "{checked}");
-    }
+fn contact_token(settings: &ResolvedSettings) -> Option<Secret> {
+    let mut contacts = settings.get(&table::CONTACT_POINTS).into_iter();
+    contacts.find_map(|contact| contact.token)
 }

@@ -1,8 +1,10 @@
 //! Resolves each setting's final value and records where it came from.
 
+use std::sync::LazyLock;
+
 use serde::Serialize;
 
-use super::schema::{self, KeySuffix, Setting, SettingKey};
+use super::schema::{self, Row, Setting, SettingKey, SettingSpec, Shape, table};
 use crate::diagnostic::{Diagnostic, Diagnostics};
 use crate::lint::inline_secrets;
 use crate::source::origin::SettingSource;
@@ -94,27 +96,18 @@ impl ResolvedSettings {
     /// Returns the expected number of brokers, if it is set.
     #[must_use]
     pub fn cluster_size(&self) -> Option<u32> {
-        let size = self
-            .iter()
-            .find(|setting| setting.key.path.ends_with(".clusterSize"))?;
-        let size = size.is_set().then(|| size.int())?;
-        u32::try_from(size).ok()
+        if self.settings.is_empty() {
+            return None;
+        }
+        self.get(&table::CLUSTER_SIZE)?.try_into().ok()
     }
 
     /// Returns the keys whose values differ in `new`, which must be for the same role.
-    pub(super) fn changed(&self, new: &Self) -> Vec<String> {
-        let values = |setting: &Setting| -> Vec<SettingValue> {
-            setting
-                .values
-                .iter()
-                .map(|(value, _)| value.clone())
-                .collect()
-        };
-        self.settings
-            .iter()
-            .zip(&new.settings)
-            .filter(|(old, new)| values(old) != values(new))
-            .map(|(old, _)| old.key.path.clone())
+    pub(super) fn changed(&self, new: &Self) -> Vec<&'static SettingKey> {
+        self.iter()
+            .zip(new.iter())
+            .filter(|(old, new)| old.values().ne(new.values()))
+            .map(|(old, _)| old.key)
             .collect()
     }
 
@@ -124,7 +117,7 @@ impl ResolvedSettings {
         let changed = self.changed(new);
         new.bare_keys
             .iter()
-            .filter(|(key, _)| changed.contains(&key.path))
+            .filter(|(key, _)| changed.iter().any(|changed| changed.is(key.spec)))
             .map(|(key, source)| {
                 let text = "is empty and would clear the running node's value";
                 Diagnostic::new(Some(key), source, text, key.empty_value_remedy())
@@ -136,28 +129,49 @@ impl ResolvedSettings {
     pub(super) fn with_values_from(
         mut self,
         new: &Self,
-        is_selected: impl Fn(&str) -> bool,
+        is_selected: impl Fn(&SettingKey) -> bool,
     ) -> Self {
         for (current, new) in self.settings.iter_mut().zip(&new.settings) {
-            if is_selected(&new.key.path) {
+            if is_selected(new.key) {
                 current.clone_from(new);
             }
         }
         self
     }
 
-    /// Returns the first setting whose path ends with `suffix`.
-    pub(super) fn by_suffix(&self, suffix: KeySuffix) -> &Setting {
-        let found = self
-            .iter()
-            .find(|setting| suffix.matches(&setting.key.path));
-        found.unwrap_or_else(|| panic!("{suffix:?} belongs to the other role"))
+    /// Returns a setting's value. A setting that only the other role has is read as its default.
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// use phalanx_config::schema::table;
+    /// use phalanx_gossip::member::Role;
+    ///
+    /// let settings = phalanx_config::load(Role::Gateway, None, std::iter::empty())?.settings;
+    /// assert_eq!(settings.get(&table::PORT), 26_502);
+    /// assert_eq!(settings.get(&table::ADVERTISED_PORT), None);
+    /// # Ok::<(), phalanx_config::ConfigError>(())
+    /// ```
+    #[must_use]
+    pub fn get<T, S: Shape>(&self, row: &Row<T, S>) -> S::Of<T> {
+        row.read(self.setting(row).values())
     }
 
-    /// Returns the setting at `path`, which must belong to this role.
-    pub(super) fn by_path(&self, path: &str) -> &Setting {
-        let found = self.iter().find(|setting| setting.key.path == path);
-        found.unwrap_or_else(|| panic!("this role has no key {path}"))
+    /// Returns a setting together with its key and source, for use in messages.
+    #[must_use]
+    pub fn setting(&self, row: &SettingSpec) -> &Setting {
+        static DEFAULTS: LazyLock<Vec<Setting>> =
+            LazyLock::new(|| schema::keys().iter().map(Setting::default_of).collect());
+        let mut all = self.iter().chain(DEFAULTS.iter());
+        all.find(|setting| setting.key.is(row))
+            .expect("every row should have a key")
+    }
+
+    /// Returns the first of `rows` that was explicitly given a value.
+    #[must_use]
+    pub fn first_set(&self, rows: &[&SettingSpec]) -> Option<&Setting> {
+        let mut settings = rows.iter().map(|row| self.setting(row));
+        settings.find(|setting| setting.is_set() && setting.is_explicit())
     }
 }
 
@@ -167,7 +181,9 @@ impl Setting {
         let RawSettingValue { key, source, .. } = raw;
         let texts = raw.texts();
         let is_for_binding = |(text, _): &(&str, &SettingSource)| is_wildcard(text.trim());
-        if key.path.ends_with("dvertisedHost") && texts.iter().any(is_for_binding) {
+        let is_advertised =
+            key.is(&table::ADVERTISED_HOST) || key.is(&table::INTERNAL_ADVERTISED_HOST);
+        if is_advertised && texts.iter().any(is_for_binding) {
             // Only warn, because this is common in Zeebe configurations.
             let text = "is ignored because a wildcard address cannot be advertised";
             let warning = Diagnostic::new(Some(key), source, text, "");
@@ -197,10 +213,13 @@ impl Setting {
         }
     }
 
-    fn default_of(key: &'static SettingKey) -> Self {
-        let spec = key.spec;
-        let value = (!spec.default.is_empty())
-            .then(|| spec.kind.parse(spec.default).expect("defaults are valid"));
+    pub(super) fn default_of(key: &'static SettingKey) -> Self {
+        let value = (!key.default.is_empty()).then(|| {
+            key.spec
+                .kind
+                .parse(key.default)
+                .expect("defaults are valid")
+        });
         Self {
             key,
             values: value
@@ -244,7 +263,7 @@ impl Setting {
     fn display_value(&self, value: &SettingValue) -> DisplayValue {
         let is_masked = match value {
             SettingValue::Text(text) => inline_secrets::must_mask(self.key, text),
-            _ => self.key.spec.is_secret,
+            _ => self.key.spec.is_secret(),
         };
         if is_masked {
             DisplayValue::Masked(MASK)
@@ -280,11 +299,11 @@ fn blank_warning(blank: &RawSettingValue, in_file: Option<&RawSettingValue>) -> 
     let is_suspicious = key.guards_access()
         || key.has_risky_default()
         || in_file.is_some_and(|raw| !raw.is_blank())
-        || (source.is_variable() && !key.spec.default.is_empty());
+        || (source.is_variable() && !key.default.is_empty());
     if !is_suspicious || blank.syntax == ValueSyntax::NullSection {
         return None;
     }
-    let text = match key.spec.default {
+    let text = match key.default {
         "" => "is empty, so it is treated as unset".to_owned(),
         default => format!("is empty, so the default ({default}) is used"),
     };
@@ -302,7 +321,7 @@ fn missing_unit_warning(
         Ok(SettingValue::Duration(duration)) => Some(duration),
         _ => None,
     };
-    (parse(text)? * 10 < parse(key.spec.default)?).then(|| {
+    (parse(text)? * 10 < parse(key.default)?).then(|| {
         let text = format!("{number} has no unit and is read as milliseconds");
         let remedy = format!("use {number}s for seconds, or {number}ms to silence this warning");
         Diagnostic::new(Some(key), source, text, remedy)
@@ -314,7 +333,7 @@ fn parse(key: &SettingKey, text: &str) -> Result<SettingValue, (String, String)>
     // A secret may legitimately contain `$(`. However, a secret that is just an unexpanded
     // `$(NAME)` reference would be easy to guess.
     let is_reference = text.trim().starts_with("$(") && text.trim().ends_with(')');
-    if key.spec.is_secret && !is_reference {
+    if key.spec.is_secret() && !is_reference {
         return Ok(SettingValue::Secret(text.into()));
     }
     let text = text.trim();

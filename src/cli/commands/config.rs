@@ -15,8 +15,8 @@ use crate::term::output::{
     OutputFormat, print, print_json, report_error, report_warnings, table, warnings,
 };
 use phalanx_admin::AdminServer;
-use phalanx_config::schema::{self, SettingKey};
-use phalanx_config::{ConfigError, Diagnostic, DisplayValue, LoadedConfig, Setting, SettingEntry};
+use phalanx_config::schema::{self, SettingKey, table};
+use phalanx_config::{ConfigError, Diagnostic, DisplayValue, LoadedConfig, SettingEntry};
 use phalanx_gossip::member::Role;
 
 #[derive(Debug, clap::Args)]
@@ -123,7 +123,7 @@ fn check(
     }: &ConfigCheckArgs,
 ) -> ExitStatus {
     let (errors, warnings) = match input.load() {
-        Ok(loaded) => findings(input.section.into(), loaded, *settings_only),
+        Ok(loaded) => findings(loaded, *settings_only),
         Err(error) => (ErrorReport::from_config(&error), lines(warnings(&error))),
     };
     for warning in &warnings {
@@ -153,16 +153,12 @@ fn check(
 ///
 /// Unless `settings_only` is set, this runs the real startup checks, so it reports the same
 /// warnings as starting the node would.
-fn findings(
-    role: Role,
-    mut loaded: LoadedConfig,
-    settings_only: bool,
-) -> (Vec<ErrorReport>, Vec<String>) {
+fn findings(mut loaded: LoadedConfig, settings_only: bool) -> (Vec<ErrorReport>, Vec<String>) {
     let (errors, startup_warnings) = if settings_only {
         (Vec::new(), Vec::from_iter(loaded.node.plaintext_warning()))
     } else {
         loaded.warnings.extend(unresolved_advertised_host(&loaded));
-        block_on(check_startup(role, &loaded))
+        block_on(check_startup(&loaded))
     };
     // Startup stops at the first missing file, so warn about any others.
     let is_reported = |key: &SettingKey| errors.iter().any(|it| it.to_string().contains(&key.path));
@@ -177,12 +173,12 @@ fn lines(diagnostics: &[Diagnostic]) -> Vec<String> {
 }
 
 /// Returns the errors and warnings from preparing the logger, the node and its management port.
-async fn check_startup(role: Role, loaded: &LoadedConfig) -> (Vec<ErrorReport>, Vec<String>) {
+async fn check_startup(loaded: &LoadedConfig) -> (Vec<ErrorReport>, Vec<String>) {
     let mut errors = Vec::from_iter(log::filter(None).err().map(ErrorReport::from));
     let mut warnings = Vec::new();
     match loaded.node.check().await {
         Ok(found) => warnings.extend(found),
-        Err(error) => errors.push(from_start_error(&error, role, &loaded.settings).report),
+        Err(error) => errors.push(from_start_error(&error, &loaded.settings).report),
     }
     if let Some(admin) = &loaded.admin {
         match AdminServer::check(admin).await {
@@ -198,9 +194,9 @@ async fn check_startup(role: Role, loaded: &LoadedConfig) -> (Vec<ErrorReport>, 
 fn unresolved_advertised_host(loaded: &LoadedConfig) -> Option<Diagnostic> {
     let host = loaded.node.advertised_host.as_deref()?;
     let error = (host, 0).to_socket_addrs().err()?;
-    let is_host = |it: &&Setting| it.key.path.ends_with(".advertisedHost") && it.is_set();
-    // Take the last match, which is the more specific setting and takes precedence.
-    let setting = loaded.settings.iter().filter(is_host).last()?;
+    let setting = loaded
+        .settings
+        .first_set(&[&table::INTERNAL_ADVERTISED_HOST, &table::ADVERTISED_HOST])?;
     Some(Diagnostic {
         source: setting.source.clone(),
         setting: Some(setting.key),
@@ -244,7 +240,7 @@ impl EnvVarInfo {
             variable: &key.variable,
             also: (underscored != key.variable).then_some(underscored),
             key: &key.path,
-            default: Some(key.spec.default).filter(|default| !default.is_empty()),
+            default: Some(key.default).filter(|default| !default.is_empty()),
             takes: key.accepted_values(),
             meaning: key.spec.help,
         }
@@ -266,7 +262,7 @@ fn show_table(entries: &[SettingEntry]) -> String {
 fn env_table(keys: impl Iterator<Item = &'static SettingKey>) -> String {
     let mut table = table(["variable", "default", "accepts", "description"]);
     for key in keys {
-        let default = or_dash(key.spec.default).to_owned();
+        let default = or_dash(key.default).to_owned();
         let meaning = key.spec.help.to_owned();
         table.add_row([
             key.variable.clone(),

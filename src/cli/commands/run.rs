@@ -215,7 +215,7 @@ async fn start(
     };
     let started = Node::start_with(config.clone(), Node::events).await;
     let (node, events) =
-        started.map_err(|error| start_failure::from_start_error(&error, role, settings))?;
+        started.map_err(|error| start_failure::from_start_error(&error, settings))?;
     let tcp = match &config.tls {
         Some(_) => "TLS 1.3 on every connection",
         None => "plaintext (TLS is disabled)",

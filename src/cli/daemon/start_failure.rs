@@ -7,17 +7,13 @@ use crate::term::error::ErrorReport;
 use crate::term::exit::CommandError;
 use crate::term::exit::ExitStatus;
 use phalanx_admin::AdminError;
+use phalanx_config::schema::{SettingSpec, table};
 use phalanx_config::{ResolvedSettings, Setting, SettingSource};
-use phalanx_gossip::member::Role;
 use phalanx_node::{ConfigField, StartError, TokenLoadError};
-use phalanx_trust::{CertLoadError, CertSource};
+use phalanx_trust::{CertLoadError, CertSource, IdentityRuleKind};
 
 /// Explains why the node failed to start.
-pub(crate) fn from_start_error(
-    error: &StartError,
-    role: Role,
-    settings: &ResolvedSettings,
-) -> CommandError {
+pub(crate) fn from_start_error(error: &StartError, settings: &ResolvedSettings) -> CommandError {
     let is_invalid = matches!(
         error,
         StartError::Invalid { .. } | StartError::Token(TokenLoadError::Unusable { .. })
@@ -26,23 +22,22 @@ pub(crate) fn from_start_error(
         StartError::Tls(error) => error.into(),
         _ => ErrorReport::split(&error.to_string(), error.remedy()),
     };
-    explain(settings, &candidate_keys(error, role), is_invalid, report)
+    explain(settings, &candidates(error), is_invalid, report)
 }
 
 /// Explains why the management port failed to open.
 pub(crate) fn from_admin_error(error: &AdminError, settings: &ResolvedSettings) -> CommandError {
-    let keys = [error.setting.to_owned()];
     let certificate = error.source().and_then(|it| it.downcast_ref());
     let remedy = certificate.and_then(CertLoadError::remedy);
     // Unlike `Display`, `Debug` includes the causes.
     let text = format!("{error:?}");
     let report = ErrorReport::split(&text, remedy.as_deref().or_else(|| error.remedy()));
-    explain(settings, &keys, error.is_invalid, report)
+    explain(settings, &[error.row()], error.is_invalid, report)
 }
 
 fn explain(
     settings: &ResolvedSettings,
-    keys: &[String],
+    candidates: &[&SettingSpec],
     is_invalid: bool,
     mut report: ErrorReport,
 ) -> CommandError {
@@ -51,19 +46,16 @@ fn explain(
     } else {
         ExitStatus::CannotStart
     };
-    report.note = effective_setting(settings, keys)
+    let fallback = candidates.last().map(|row| settings.setting(row));
+    report.note = settings
+        .first_set(candidates)
+        .or(fallback)
         .map(|setting| format!("configured by {}", describe_setting(setting)));
     CommandError::new(exit, report)
 }
 
 /// Returns the settings that could have caused the error, highest precedence first.
-fn candidate_keys(error: &StartError, role: Role) -> Vec<String> {
-    let is_broker = role == Role::Broker;
-    let hosts: &[&str] = if is_broker {
-        &["network.internalApi.host", "network.host"]
-    } else {
-        &["cluster.host"]
-    };
+fn candidates(error: &StartError) -> Vec<&'static SettingSpec> {
     let is_host_error = match error {
         // These two errors point to the port setting. All other errors point to the host setting.
         StartError::Bind(error) => !matches!(
@@ -73,48 +65,40 @@ fn candidate_keys(error: &StartError, role: Role) -> Vec<String> {
         StartError::Resolve { field, .. } => *field == ConfigField::Bind,
         _ => false,
     };
-    let paths: &[&str] = match (error, error.field()) {
-        (StartError::Tls(error), _) => {
-            let security = if is_broker { "network" } else { "cluster" };
-            let names: &[&str] = match error.cert_source {
-                CertSource::CertificateChain => &["certificateChain", "certificateChainPath"],
-                CertSource::PrivateKey => &["privateKey", "privateKeyPath"],
-                other => &[other.setting()],
-            };
-            let path = |name: &&str| format!("zeebe.{role}.{security}.security.{name}");
-            return names.iter().map(path).collect();
+    match (error, error.field()) {
+        (StartError::Tls(error), _) => tls_candidates(error.cert_source),
+        _ if is_host_error => vec![&table::INTERNAL_HOST, &table::HOST],
+        (_, Some(ConfigField::AdvertisedHost)) => {
+            vec![&table::INTERNAL_ADVERTISED_HOST, &table::ADVERTISED_HOST]
         }
-        _ if is_host_error => hosts,
-        (_, Some(ConfigField::AdvertisedHost)) if is_broker => &[
-            "network.internalApi.advertisedHost",
-            "network.advertisedHost",
-        ],
-        (_, Some(ConfigField::AdvertisedHost)) => &["cluster.advertisedHost"],
-        (_, Some(ConfigField::Bind)) if is_broker => &["network.internalApi.port"],
-        (_, Some(ConfigField::Bind)) => &["cluster.port"],
-        (_, Some(ConfigField::QuicPort)) if is_broker => &["network.quic.port"],
-        (_, Some(ConfigField::QuicPort)) => &["cluster.quic.port"],
-        (_, Some(ConfigField::ClusterId)) => &["cluster.clusterId"],
-        (_, Some(ConfigField::ClusterName)) => &["cluster.clusterName"],
-        (_, Some(ConfigField::Token)) => &[
-            "cluster.tokenFile",
-            "cluster.token",
-            "cluster.initialContactPoints",
-        ],
-        _ => &[],
-    };
-    let path = |path: &&str| format!("zeebe.{role}.{path}");
-    paths.iter().map(path).collect()
+        (_, Some(ConfigField::Bind)) => vec![&table::PORT],
+        (_, Some(ConfigField::QuicPort)) => vec![&table::QUIC_PORT],
+        (_, Some(ConfigField::ClusterId)) => vec![&table::CLUSTER_ID],
+        (_, Some(ConfigField::ClusterName)) => vec![&table::CLUSTER_NAME],
+        (_, Some(ConfigField::Token)) => {
+            vec![&table::TOKEN_FILE, &table::TOKEN, &table::CONTACT_POINTS]
+        }
+        _ => Vec::new(),
+    }
 }
 
-/// Returns the first of `keys` that was set explicitly, falling back to the last.
-fn effective_setting<'a>(settings: &'a ResolvedSettings, keys: &[String]) -> Option<&'a Setting> {
-    let found = |key: &String| settings.iter().find(|setting| setting.key.path == *key);
-    let mut candidates = keys.iter().filter_map(found);
-    let set = candidates
-        .clone()
-        .find(|setting| setting.is_set() && !setting.source.is_default());
-    set.or_else(|| candidates.next_back())
+fn tls_candidates(source: CertSource) -> Vec<&'static SettingSpec> {
+    match source {
+        CertSource::CertificateChain | CertSource::Certificates => {
+            vec![&table::CERTIFICATE_CHAIN, &table::CERTIFICATE_CHAIN_PATH]
+        }
+        CertSource::KeyStore => vec![&table::KEY_STORE],
+        CertSource::Passphrase => vec![&table::PRIVATE_KEY_PASSWORD_FILE],
+        CertSource::PeerIdentity(IdentityRuleKind::CommonName) => vec![&table::PEER_COMMON_NAME],
+        CertSource::PeerIdentity(IdentityRuleKind::Dns) => vec![&table::PEER_DNS],
+        CertSource::PeerIdentity(IdentityRuleKind::Ip) => vec![&table::PEER_IP],
+        CertSource::PeerIdentity(IdentityRuleKind::Uri) => vec![&table::PEER_URI],
+        CertSource::PrivateKey => vec![&table::PRIVATE_KEY, &table::PRIVATE_KEY_PATH],
+        CertSource::RevokedCertificates => vec![&table::REVOKED_CERTIFICATES_PATH],
+        CertSource::SystemRoots => vec![&table::SYSTEM_ROOTS],
+        CertSource::TrustedCertificates => vec![&table::TRUSTED_CERTIFICATES_PATH],
+        _ => Vec::new(),
+    }
 }
 
 /// Formats a setting's key with its variable or flag, plus its position if it came from a file.

@@ -4,7 +4,7 @@
 
 use std::path::Path;
 
-use crate::schema::{self, SettingKey};
+use crate::schema::{self, SettingKey, table};
 use crate::value::kind::ValueKind;
 use phalanx_trust::is_inline_pem_or_der;
 
@@ -15,15 +15,14 @@ const RANDOM_LEN_MIN: usize = 24;
 
 /// Returns whether `text` must be masked when printed as the value of `key`.
 pub(crate) fn must_mask(key: &SettingKey, text: &str) -> bool {
-    key.spec.is_secret || is_inline_pem_or_der(text) || is_file_content(key, text)
+    key.spec.is_secret() || is_inline_pem_or_der(text) || is_file_content(key, text)
 }
 
 /// Returns whether `text` looks like file contents where `key` expects a path or some other value.
 pub(crate) fn is_file_content(key: &SettingKey, text: &str) -> bool {
     match key.spec.kind {
-        _ if key.spec.is_secret => false,
         ValueKind::Path => !is_path(key, text),
-        ValueKind::Text => false,
+        ValueKind::Secret | ValueKind::Text => false,
         _ => is_inline_pem_or_der(text),
     }
 }
@@ -39,10 +38,10 @@ pub(crate) fn remedy(key: &SettingKey) -> String {
 
 /// Returns the inline counterpart of a path setting, such as `privateKey` for `privateKeyPath`.
 fn inline_key(key: &SettingKey) -> Option<&'static SettingKey> {
-    let name = ["Path", "File"]
+    let inline = key.spec.inline?;
+    schema::keys()
         .iter()
-        .find_map(|end| key.path.strip_suffix(end))?;
-    schema::keys().iter().find(|key| key.path == name)
+        .find(|other| other.is(inline) && other.section == key.section)
 }
 
 fn is_path(key: &SettingKey, text: &str) -> bool {
@@ -54,7 +53,9 @@ fn is_path(key: &SettingKey, text: &str) -> bool {
     if text.starts_with(['/', '.', '~']) && !text.ends_with('=') {
         return true;
     }
-    let holds_secret = key.path.ends_with("File") && inline_key(key).is_some();
+    // Unlike a private key, a password or token can look just like a relative path.
+    let holds_secret = inline_key(key)
+        .is_some_and(|inline| inline.spec.is_secret() && !inline.is(&table::PRIVATE_KEY));
     !(holds_secret || is_random(text)) || Path::new(text).exists()
 }
 

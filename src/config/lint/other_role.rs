@@ -3,7 +3,7 @@
 
 use super::wording::{name_prefix, suggestion};
 use crate::diagnostic::{Diagnostic, Diagnostics};
-use crate::schema::{self, SettingKey};
+use crate::schema::{SettingKey, table};
 use crate::source::origin::SettingSource;
 use crate::value::kind::ValueKind;
 use phalanx_gossip::member::Role;
@@ -20,19 +20,23 @@ impl Diagnostics {
     ) {
         let value = value.trim();
         let has_token = other.spec.kind == ValueKind::ContactPoint && value.contains('@');
-        let own_name = if has_token { "token" } else { other.spec.name };
         let has_value = !["", "[]"].contains(&value) && !other.is_default(value);
         let is_protection = other.guards_access() || other.is_tls_switch();
         let is_restriction = has_token || (is_protection && has_value);
-        let is_own = |key: &&SettingKey| key.section.is_some() && key.spec.name == own_name;
-        let own = schema::keys_of(section).find(is_own);
-        let Some(key) = own.filter(|_| is_restriction) else {
-            return;
+        let row = if has_token {
+            &*table::TOKEN
+        } else {
+            other.spec
         };
+        let mut recorded = self.other_access_control.iter();
+        if !is_restriction || recorded.any(|(key, _)| key.is(row)) {
+            return;
+        }
+        let key = row.key(section);
         let name_prefix = name_prefix(source, name);
         let text = format!("{name_prefix}applies to the other role, so this {section} ignores it");
         let remedy = format!("set {} too", suggestion(source, key));
         let diagnostic = Diagnostic::new(None, source, text, remedy);
-        self.other_access_control.insert(&key.path, diagnostic);
+        self.other_access_control.push((key, diagnostic));
     }
 }

@@ -7,7 +7,7 @@
 
 use super::wording::suggestion;
 use crate::diagnostic::{Diagnostic, Diagnostics};
-use crate::schema::{self, SettingKey, SettingKeySpelling, normalize};
+use crate::schema::{self, Group, SettingKey, SettingKeySpelling, SettingSpec, normalize, table};
 use crate::source::origin::SettingSource;
 use phalanx_gossip::member::Role;
 
@@ -90,7 +90,7 @@ impl UnknownName {
     pub(crate) fn report(&self, role: Role, is_switch_set: bool, diagnostics: &mut Diagnostics) {
         let intended = self.misplaced_key(role).or_else(|| self.misspelled_key());
         let hint = intended.map(|key| self.did_you_mean(key));
-        let switch = schema::security_key(self.named_role().unwrap_or(role), "enabled");
+        let switch = table::TLS_ENABLED.key(self.named_role().unwrap_or(role));
         let (is_error, remedy) = if self.is_near_token() {
             let fallback = || self.did_you_mean(self.token_key(role));
             (true, hint.unwrap_or_else(fallback))
@@ -103,7 +103,7 @@ impl UnknownName {
                 format!("it only applies to Zeebe clients; for TLS between nodes, set {switch}");
             (false, remedy)
         } else if !is_switch_set && self.may_enable_tls(intended) {
-            let switch = suggestion(&self.source, schema::security_key(role, "enabled"));
+            let switch = suggestion(&self.source, table::TLS_ENABLED.key(role));
             let remedy = format!("it might be meant to enable TLS; set {switch} to true or false");
             match hint {
                 Some(hint) => (true, format!("{remedy}; {hint}")),
@@ -138,11 +138,7 @@ impl UnknownName {
     ///
     /// A misspelled TLS switch doesn't count, because it is harmless once the real switch is set.
     fn is_in_security_section(&self) -> bool {
-        let is_inside = |key: &SettingKey| {
-            let name = normalize(&key.path);
-            let mut sections = SECURITY_SECTIONS.iter();
-            sections.any(|section| name.starts_with(section)) && !key.is_tls_switch()
-        };
+        let is_inside = |key: &SettingKey| key.spec.group.guards_access() && !key.is_tls_switch();
         self.is_in(&SECURITY_SECTIONS) || self.misspelled_key().is_some_and(is_inside)
     }
 
@@ -155,7 +151,9 @@ impl UnknownName {
     fn is_near_token(&self) -> bool {
         let rest = strip_sections(&self.normalized);
         let is_close = |name| strsim::osa_distance(rest, name) <= TYPO_DISTANCE_MAX;
-        let is_token = |key: &SettingKey| key.spec.name.starts_with("token");
+        let is_token = |key: &SettingKey| {
+            key.is_join_token() || key.is(&table::ADMIN_TOKEN) || key.is(&table::ADMIN_TOKEN_FILE)
+        };
         [
             "token",
             "tokenfile",
@@ -171,16 +169,24 @@ impl UnknownName {
 
     fn token_key(&self, role: Role) -> &'static SettingKey {
         let is_path = self.normalized.ends_with("file") || self.normalized.ends_with("path");
-        let name = if is_path { "tokenFile" } else { "token" };
-        let key = self.candidate_keys(role).find(|key| key.spec.name == name);
-        key.expect("every section has both token settings")
+        let row: &SettingSpec = match (self.is_management(), is_path) {
+            (false, false) => &table::TOKEN,
+            (false, true) => &table::TOKEN_FILE,
+            (true, false) => &table::ADMIN_TOKEN,
+            (true, true) => &table::ADMIN_TOKEN_FILE,
+        };
+        row.key(self.named_role().unwrap_or(role))
+    }
+
+    fn is_management(&self) -> bool {
+        self.is_in(&["management", "server"])
     }
 
     /// Returns whether the name might be an attempt to enable TLS. That is the case if it mentions
     /// TLS, could import the TLS switch or is a misspelling of the switch. Phalanx's own TLS
     /// settings count even without their `zeebe` prefix.
     fn may_enable_tls(&self, intended: Option<&SettingKey>) -> bool {
-        let is_ours = intended.is_some_and(|key| key.security_name().is_some());
+        let is_ours = intended.is_some_and(|key| key.spec.group == Group::Security);
         self.is_in(&SPRING_SOURCES)
             || self.misspelled_key().is_some_and(SettingKey::is_tls_switch)
             || ((self.is_in(&PRODUCTS) || is_ours) && self.mentions_tls())
@@ -203,8 +209,7 @@ impl UnknownName {
     /// Returns the keys that the user could have meant. These belong either to the management
     /// server or to the role that the name mentions.
     fn candidate_keys(&self, role: Role) -> impl Iterator<Item = &'static SettingKey> {
-        let is_management = self.is_in(&["management", "server"]);
-        let section = (!is_management).then(|| self.named_role().unwrap_or(role));
+        let section = (!self.is_management()).then(|| self.named_role().unwrap_or(role));
         schema::keys()
             .iter()
             .filter(move |key| key.section == section)
@@ -231,7 +236,7 @@ impl UnknownName {
         // commonly used.
         let rank = |key: &&SettingKey| {
             let distance = strsim::osa_distance(name, &normalize(&key.path));
-            (key.spec.default.is_empty(), distance)
+            (key.default.is_empty(), distance)
         };
         self.candidate_keys(role).filter(is_match).min_by_key(rank)
     }

@@ -1,16 +1,13 @@
 //! [`SettingKey`] describes a setting, and [`Setting`] adds its parsed value.
 
-use std::fmt;
-use std::num::NonZeroUsize;
-use std::path::PathBuf;
-use std::time::Duration;
+use std::{fmt, ptr};
 
-use crate::draft::ConfigDraft;
+use super::row::{Group, Sensitivity, SettingSpec};
+use super::table;
 use crate::source::origin::SettingSource;
-use crate::value::contact_point::ContactUrl;
+use crate::spelling::variable;
 use crate::value::kind::{SettingValue, ValueKind};
 use phalanx_gossip::member::Role;
-use phalanx_trust::Secret;
 
 /// A configuration key, formed by combining a row of the settings table with a prefix.
 #[derive(Debug)]
@@ -22,27 +19,10 @@ pub struct SettingKey {
     pub variable: String,
     /// The role that reads this key, or `None` if both roles do.
     pub section: Option<Role>,
-    /// The table row that defines this key.
-    pub spec: &'static SettingSpec,
-}
-
-/// A row of the settings table, which defines a setting independently of its prefix.
-#[derive(Clone, Copy, Debug)]
-pub struct SettingSpec {
-    /// The path relative to the prefix.
-    pub name: &'static str,
-    /// The value's type, or the element type for a list.
-    pub kind: ValueKind,
-    /// Whether the setting takes a list of values.
-    pub is_list: bool,
     /// The default value. An empty string means no default, or an empty list.
     pub default: &'static str,
-    /// Whether the value is secret and must never be printed.
-    pub is_secret: bool,
-    /// A one-line description.
-    pub help: &'static str,
-    /// Applies the value to the draft configuration.
-    pub(crate) write: fn(&mut ConfigDraft, &Setting),
+    /// The table row that defines this key.
+    pub spec: &'static SettingSpec,
 }
 
 /// A key together with its parsed value and where that value came from.
@@ -57,6 +37,30 @@ pub struct Setting {
 }
 
 impl SettingKey {
+    pub(super) fn new(spec: &'static SettingSpec, role: Role) -> Self {
+        let path = format!("{}.{}", spec.group.prefix(role), spec.name);
+        let has_default = spec.default_role.is_none_or(|only| only == role);
+        Self {
+            variable: variable(&path),
+            path,
+            section: (!spec.group.is_management()).then_some(role),
+            default: if has_default { spec.default } else { "" },
+            spec,
+        }
+    }
+
+    /// Returns whether this key is defined by `row`, as in `key.is(&table::PORT)`.
+    #[must_use]
+    pub fn is(&self, row: &SettingSpec) -> bool {
+        ptr::eq(self.spec, row)
+    }
+
+    /// Returns whether the key enables TLS or supplies the credentials for it.
+    #[must_use]
+    pub fn is_tls_setup(&self) -> bool {
+        self.spec.sensitivity() == Sensitivity::TlsSetup
+    }
+
     /// Returns the variable's alternative spelling, with underscores between camel-case words.
     #[must_use]
     pub fn underscore_variable(&self) -> String {
@@ -84,11 +88,11 @@ impl SettingKey {
 
     /// Returns whether this is the key that enables TLS between nodes.
     pub(crate) fn is_tls_switch(&self) -> bool {
-        self.path.ends_with(".security.enabled")
+        self.is(&table::TLS_ENABLED)
     }
 
-    pub(crate) fn is_udp_switch(&self) -> bool {
-        self.path.ends_with(".udpEnabled")
+    pub(crate) fn is_join_token(&self) -> bool {
+        self.is(&table::TOKEN) || self.is(&table::TOKEN_FILE)
     }
 
     pub(crate) const fn is_identity_rule(&self) -> bool {
@@ -99,31 +103,20 @@ impl SettingKey {
     /// strings, because templates and compose files produce an empty string when a secret is
     /// missing.
     pub(crate) fn is_security_setting(&self) -> bool {
-        self.security_name().is_some() || self.spec.name.starts_with("ssl.") || self.guards_access()
+        self.spec.sensitivity() != Sensitivity::Ordinary
     }
 
     /// Returns whether losing this key's value could make the node less secure.
     ///
     /// These values must never be dropped silently, whether through a bare key or by being set only
-    /// for the other role. TLS settings count by default, so new ones are covered automatically.
-    /// There are two exceptions: the TLS switch has its own checks, and a node won't start without
-    /// its credentials.
+    /// for the other role.
     pub(crate) fn guards_access(&self) -> bool {
-        if let Some(name) = self.security_name() {
-            let exceptions = ["enabled", "certificateChain", "keyStore", "privateKey"];
-            return !exceptions.iter().any(|start| name.starts_with(start));
-        }
-        let name = self.spec.name;
-        (name.starts_with("ssl.") && !self.spec.is_secret)
-            || name.starts_with("token")
-            || self.is_udp_switch()
+        self.spec.sensitivity() == Sensitivity::GuardsAccess
     }
 
     /// Returns whether the key only takes effect when TLS is enabled between nodes.
     pub(crate) fn needs_tls(&self) -> bool {
-        let without_tls = ["enabled", "dialBack", "handshakeTimeout", "reloadInterval"];
-        let name = self.security_name();
-        name.is_some_and(|name| !without_tls.contains(&name))
+        self.spec.group == Group::Security && !self.spec.works_without_tls
     }
 
     /// Returns the advice for an empty value, including how to clear the setting on purpose.
@@ -137,19 +130,14 @@ impl SettingKey {
 
     /// Returns whether `text` parses to the key's default value.
     pub(crate) fn is_default(&self, text: &str) -> bool {
-        let SettingSpec { kind, default, .. } = self.spec;
-        !default.is_empty() && kind.parse(text.trim()) == kind.parse(default)
-    }
-
-    /// Returns the path relative to `security`, if the key is in that section.
-    pub(crate) fn security_name(&self) -> Option<&str> {
-        Some(self.path.split_once(".security.")?.1)
+        let kind = self.spec.kind;
+        !self.default.is_empty() && kind.parse(text.trim()) == kind.parse(self.default)
     }
 
     /// Returns whether to warn if the key accidentally falls back to its default. This applies to
     /// defaults that would disable TLS or give every broker node id 0.
     pub(crate) fn has_risky_default(&self) -> bool {
-        self.is_tls_switch() || self.path == "zeebe.broker.cluster.nodeId"
+        self.is_tls_switch() || self.is(&table::NODE_ID)
     }
 }
 
@@ -160,7 +148,6 @@ impl fmt::Display for SettingKey {
     }
 }
 
-/// Typed accessors. The schema fixes each key's kind, so a type mismatch is unreachable.
 impl Setting {
     /// Returns whether the setting has a value, which may be its default.
     #[must_use]
@@ -168,91 +155,12 @@ impl Setting {
         !self.values.is_empty()
     }
 
-    pub(crate) fn bool(&self) -> bool {
-        matches!(self.values[..], [(SettingValue::Bool(true), _)])
+    /// Returns whether the setting was configured, rather than left at its default.
+    pub(crate) fn is_explicit(&self) -> bool {
+        !self.source.is_default()
     }
 
-    /// Returns the element of `all` at the same index as the selected choice.
-    pub(crate) fn one_of<T, const N: usize>(&self, all: [T; N]) -> T {
-        let (ValueKind::Choice(words), text) = (self.key.spec.kind, self.text()) else {
-            unreachable!("{self:?}")
-        };
-        words
-            .iter()
-            .zip(all)
-            .filter_map(|(word, value)| (*word == text).then_some(value))
-            .next()
-            .expect("every choice has a value")
-    }
-
-    pub(crate) fn duration(&self) -> Duration {
-        match self.values[..] {
-            [(SettingValue::Duration(duration), _)] => duration,
-            _ => unreachable!("{self:?}"),
-        }
-    }
-
-    pub(crate) fn int(&self) -> i64 {
-        match self.values[..] {
-            [(SettingValue::Int(number), _)] => number,
-            _ => unreachable!("{self:?}"),
-        }
-    }
-
-    pub(crate) fn count(&self) -> NonZeroUsize {
-        let number = usize::try_from(self.int()).ok().and_then(NonZeroUsize::new);
-        number.expect("the schema only allows positive counts")
-    }
-
-    pub(crate) fn port(&self) -> u16 {
-        self.port_unless_off()
-            .expect("the schema only allows valid ports")
-    }
-
-    /// Returns the port, or `None` if it is disabled with -1.
-    pub(crate) fn port_unless_off(&self) -> Option<u16> {
-        u16::try_from(self.int()).ok()
-    }
-
-    pub(crate) fn size(&self) -> u64 {
-        match self.values[..] {
-            [(SettingValue::Size(bytes), _)] => bytes,
-            _ => unreachable!("{self:?}"),
-        }
-    }
-
-    /// Returns the size as a `usize`, saturating if it doesn't fit.
-    pub(crate) fn bytes(&self) -> usize {
-        usize::try_from(self.size()).unwrap_or(usize::MAX)
-    }
-
-    pub(crate) fn secret(&self) -> Secret {
-        match &self.values[..] {
-            [(SettingValue::Secret(secret), _)] => secret.clone(),
-            _ => unreachable!("{self:?}"),
-        }
-    }
-
-    /// Returns the value as a string, which is empty if the setting has no value.
-    pub(crate) fn text(&self) -> String {
-        self.texts().pop().unwrap_or_default()
-    }
-
-    pub(crate) fn texts(&self) -> Vec<String> {
-        self.values
-            .iter()
-            .map(|(value, _)| value.to_string())
-            .collect()
-    }
-
-    pub(crate) fn path(&self) -> PathBuf {
-        self.text().into()
-    }
-
-    pub(crate) fn contacts(&self) -> impl Iterator<Item = (&ContactUrl, &SettingSource)> {
-        self.values.iter().map(move |(value, source)| match value {
-            SettingValue::ContactPoint(contact) => (contact, source),
-            _ => unreachable!("{self:?}"),
-        })
+    pub(crate) fn values(&self) -> impl Iterator<Item = &SettingValue> {
+        self.values.iter().map(|(value, _)| value)
     }
 }

@@ -1,23 +1,25 @@
 //! The schema of every setting that Phalanx reads.
 //!
 //! A single table drives variable names, typo suggestions, `phalanx config env`, the node's
-//! configuration and the reference documentation. The same row can appear under several prefixes.
+//! configuration and the reference documentation. A row yields one key for each role that has it.
 //! Names and defaults follow Zeebe.
 
 mod key;
-mod suffix;
+mod row;
 #[rustfmt::skip]
-mod table;
+pub mod table;
 
 use std::sync::LazyLock;
 
 pub(crate) use crate::spelling::normalize;
 pub use crate::spelling::variable;
-pub use key::{Setting, SettingKey, SettingSpec};
-pub(crate) use suffix::{KeySuffix, suffix};
+pub use key::{Setting, SettingKey};
+pub use row::{Defaulted, Group, List, Optional, Row, SettingSpec, Shape};
 
 use phalanx_gossip::member::Role;
-use table::{GROUPS, OLD_NAMES, SettingGroup};
+
+/// An older name for a gateway's contact points, which is still common in compose files.
+const OLD_CONTACT_POINTS: &str = "zeebe.gateway.cluster.contactPoint";
 
 /// A normalized name that refers to a key.
 pub(super) struct SettingKeySpelling {
@@ -36,11 +38,15 @@ pub(super) struct SettingKeyMatch {
 /// Returns every key, in documentation order.
 pub fn keys() -> &'static [SettingKey] {
     static KEYS: LazyLock<Vec<SettingKey>> = LazyLock::new(|| {
-        let in_group = |group: &'static SettingGroup| {
-            let key = move |spec| build_key(group, spec);
-            group.rows.iter().copied().flatten().map(key)
+        let of_role = |role| {
+            table::ROWS
+                .iter()
+                .filter(move |spec| spec.role.is_none_or(|only| only == role))
+                .map(move |spec| SettingKey::new(spec, role))
         };
-        GROUPS.iter().flat_map(in_group).collect()
+        // The keys that both roles share are listed once, at the end.
+        let broker = of_role(Role::Broker).filter(|key| key.section.is_some());
+        broker.chain(of_role(Role::Gateway)).collect()
     });
     &KEYS
 }
@@ -60,7 +66,7 @@ pub fn find_key(name: &str) -> Option<&'static SettingKey> {
 pub(super) fn names() -> &'static [SettingKeySpelling] {
     static NAMES: LazyLock<Vec<SettingKeySpelling>> = LazyLock::new(|| {
         let current = keys().iter().map(|key| (key.path.as_str(), key));
-        let old = OLD_NAMES.map(|(name, path)| (name, key(path)));
+        let old = [(OLD_CONTACT_POINTS, table::CONTACT_POINTS.key(Role::Gateway))];
         let spelling = |(name, key)| SettingKeySpelling {
             normalized: normalize(name),
             key,
@@ -93,36 +99,20 @@ pub(super) fn keys_below(path: &str) -> impl Iterator<Item = &'static SettingKey
         .filter(move |key| key.variable.starts_with(&prefix))
 }
 
-/// Returns the key at `path`, which must be spelled exactly as in the table.
-///
-/// # Panics
-///
-/// Panics if there is no such key.
-pub(super) fn key(path: &str) -> &'static SettingKey {
-    let found = keys().iter().find(|key| key.path == path);
-    found.unwrap_or_else(|| panic!("the schema has no key {path}"))
-}
-
-/// Returns a role's key for the cluster TLS setting called `name`.
-pub(super) fn security_key(section: Role, name: &str) -> &'static SettingKey {
-    key(&format!("{}.{name}", security(section)))
-}
-
-/// Returns the prefix of a role's cluster TLS settings.
-pub(super) const fn security(section: Role) -> &'static str {
-    match section {
-        Role::Broker => "zeebe.broker.network.security",
-        Role::Gateway => "zeebe.gateway.cluster.security",
+impl SettingSpec {
+    /// Returns this setting's key for `role`, or its only key if it belongs to the other role.
+    #[must_use]
+    pub fn key(&self, role: Role) -> &'static SettingKey {
+        let own = keys_of(role).find(|key| key.is(self));
+        own.unwrap_or_else(|| self.only_key())
     }
-}
 
-fn build_key(group: &SettingGroup, spec: &'static SettingSpec) -> SettingKey {
-    let path = format!("{}.{}", group.prefix, spec.name);
-    SettingKey {
-        variable: variable(&path),
-        section: group.section,
-        spec,
-        path,
+    /// Returns the key of a setting that has just one, as the management port's settings do. For any
+    /// other setting, this is the broker's key.
+    #[must_use]
+    pub fn only_key(&self) -> &'static SettingKey {
+        let found = keys().iter().find(|key| key.is(self));
+        found.expect("every row should have a key")
     }
 }
 
@@ -158,7 +148,7 @@ mod tests {
                 "MANAGEMENT_SERVER_PORT",
             ),
         ] {
-            let key = key(path);
+            let key = find_key(path).unwrap();
             assert_eq!(key.variable, collapsed);
             assert_eq!(key.underscore_variable(), underscored);
         }
@@ -168,7 +158,7 @@ mod tests {
     fn settings_have_valid_default_and_help() {
         for key in keys() {
             let spec = key.spec;
-            let is_valid = spec.default.is_empty() || spec.kind.parse(spec.default).is_ok();
+            let is_valid = key.default.is_empty() || spec.kind.parse(key.default).is_ok();
             assert!(is_valid, "{}", key.path);
             let is_documented = spec.help.ends_with('.') && spec.help.len() < 100;
             assert!(is_documented, "{}", key.path);
@@ -185,7 +175,7 @@ mod tests {
                 .iter()
                 .any(|normalized| name.contains(normalized));
             assert_eq!(
-                key.spec.is_secret,
+                key.spec.is_secret(),
                 sounds_secret && !is_path && !is_time,
                 "{}",
                 key.path

@@ -158,8 +158,8 @@ fn check_java_options(variables: &EnvVars, diagnostics: &mut Diagnostics) {
 pub struct FlagValue {
     /// The flag, such as `--bind`.
     pub flag: &'static str,
-    /// The dotted key, such as `zeebe.broker.cluster.nodeId`.
-    pub key: String,
+    /// The key that the flag sets.
+    pub key: &'static SettingKey,
     /// The value, written as it would be in an environment variable.
     pub value: String,
 }
@@ -172,7 +172,13 @@ pub(crate) fn read_flags(
     let mut reader = ConfigSourceReader::new(section, diagnostics);
     for FlagValue { flag, key, value } in flags {
         let source = SettingSource::Flag { flag };
-        reader.read_entry(key, value, ValueSyntax::Variable, source.clone(), &source);
+        reader.read_entry(
+            &key.path,
+            value,
+            ValueSyntax::Variable,
+            source.clone(),
+            &source,
+        );
     }
     reader.finish()
 }

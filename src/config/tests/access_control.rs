@@ -7,7 +7,7 @@ use std::fs;
 use std::path::Path;
 
 use super::{load_values, load_yaml};
-use crate::schema::SettingKey;
+use crate::schema::{SettingKey, table};
 use crate::source::yaml;
 use crate::*;
 use phalanx_gossip::member::Role;
@@ -54,12 +54,9 @@ fn guards() -> Vec<(Role, &'static SettingKey)> {
 
 fn valid_value(key: &SettingKey) -> &'static str {
     match key.spec.kind {
-        ValueKind::Bool if key.spec.default == "true" => "false",
+        ValueKind::Bool if key.default == "true" => "false",
         ValueKind::Bool => "true",
-        ValueKind::Choice(words) => words
-            .iter()
-            .rfind(|word| **word != key.spec.default)
-            .unwrap(),
+        ValueKind::Choice(words) => words.iter().rfind(|word| **word != key.default).unwrap(),
         ValueKind::Duration { .. } => "5m",
         ValueKind::Path => "/etc/phalanx/file",
         ValueKind::IdentityRule(IdentityRuleKind::Ip) => "10.0.0.1",
@@ -92,7 +89,7 @@ fn empty_list_clears_identity_rules_but_blank_cannot() {
         let roots = [&yaml, &format!("{RULES}: {later}")].map(|it| yaml::parse(it).unwrap());
         let file = Path::new("c.yaml");
         let loaded = load_mappings(Role::Broker, file, &roots.each_ref(), std::iter::empty());
-        let rules = loaded.map(|loaded| loaded.settings.by_path(RULES).values.len());
+        let rules = loaded.map(|loaded| loaded.settings.get(&table::PEER_COMMON_NAME).len());
         assert_eq!(rules.ok(), count, "{later}");
     }
 }
@@ -128,7 +125,7 @@ fn security_setting_of_other_role_warns() {
             warnings.contains(&format!("so this {other} ignores it"))
         };
         assert!(warns(valid_value(key)), "{}", key.path);
-        assert!(!warns(key.spec.default), "{}", key.path);
+        assert!(!warns(key.default), "{}", key.path);
     }
 }
 
@@ -146,10 +143,7 @@ fn tls_setting_warns_while_tls_is_off() {
         };
         let needs_tls = !work_without_tls.contains(&key.spec.name);
         assert_eq!(warns(valid_value(key)), needs_tls, "{name}");
-        assert!(
-            key.spec.default.is_empty() || !warns(key.spec.default),
-            "{name}"
-        );
+        assert!(key.default.is_empty() || !warns(key.default), "{name}");
     }
 }
 
@@ -253,7 +247,7 @@ fn access_control_only_for_other_role_warns() {
         let broker = (Role::Broker, format!("zeebe.broker.{broker}"));
         let gateway = (Role::Gateway, format!("zeebe.gateway.{gateway}"));
         for ((role, own), (_, other)) in [(&broker, &gateway), (&gateway, &broker)] {
-            let switch = schema::security_key(*role, "enabled");
+            let switch = table::TLS_ENABLED.key(*role);
             let variables = [(switch.variable.as_str(), "false")];
             let warnings = |yaml: String| load_values(*role, &yaml, &variables).unwrap().1;
             let only_other = warnings(format!("{other}: {value}"));
@@ -353,7 +347,10 @@ async fn reload_rejects_emptied_security_setting() {
             matches!(result, Err(ConfigReloadError::Config(_))),
             "{empty}: {result:?}"
         );
-        assert_eq!(configuration.settings().by_path(RULES).texts(), ["a"]);
+        assert_eq!(
+            configuration.settings().get(&table::PEER_COMMON_NAME),
+            ["a"]
+        );
     }
     // Clearing the rules on purpose still works, and unrelated bare keys are harmless.
     for yaml in [

@@ -196,7 +196,7 @@ fn possible_request_for_tls_is_rejected_until_switch_is_set() {
 
 #[test]
 fn misplaced_tls_setting_is_rejected_with_suggestion() {
-    let section = schema::security(Role::Broker);
+    let section = schema::Group::Security.prefix(Role::Broker);
     for (yaml, name) in [
         ("security: {enabled: true}", "enabled"),
         ("network.security: {enabled: true}", "enabled"),

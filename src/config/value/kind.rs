@@ -48,6 +48,8 @@ pub enum ValueKind {
     Path,
     /// An identity rule.
     IdentityRule(IdentityRuleKind),
+    /// An arbitrary string that must never be printed.
+    Secret,
     /// A size in bytes.
     Size {
         /// The minimum size, in bytes.
@@ -70,7 +72,7 @@ pub enum SettingValue {
     Duration(Duration),
     /// A [`ValueKind::Int`] value.
     Int(i64),
-    /// The value of a secret setting, regardless of its kind.
+    /// A [`ValueKind::Secret`] value.
     Secret(Secret),
     /// A [`ValueKind::Size`] value, in bytes.
     Size(u64),
@@ -152,6 +154,7 @@ impl ValueKind {
                 let is_allowed = |bytes: &u64| (min..=max).contains(bytes);
                 parse::size(text).filter(is_allowed).map(SettingValue::Size)
             }
+            Self::Secret => Some(SettingValue::Secret(text.into())),
             Self::ClusterName if text.len() > NAME_LEN_MAX => None,
             Self::ClusterName | Self::KeyValue | Self::Path | Self::Text => {
                 Some(SettingValue::Text(text.to_owned()))
@@ -204,7 +207,23 @@ impl fmt::Display for ValueKind {
                     parse::format_size(max)
                 )
             }
-            Self::Text => f.write_str("text"),
+            Self::Secret | Self::Text => f.write_str("text"),
+        }
+    }
+}
+
+impl SettingValue {
+    pub(crate) const fn as_int(&self) -> Option<i64> {
+        match self {
+            Self::Int(number) => Some(*number),
+            _ => None,
+        }
+    }
+
+    pub(crate) fn as_text(&self) -> Option<&str> {
+        match self {
+            Self::Text(text) => Some(text),
+            _ => None,
         }
     }
 }

@@ -3,6 +3,7 @@
 pub(crate) mod contact_point;
 pub(crate) mod kind;
 pub(crate) mod parse;
+pub(crate) mod typed;
 
 /// The placeholder printed in place of a secret.
 pub const MASK: &str = "******";

@@ -10,8 +10,9 @@ use super::{CertsError, DAY, absolute, report_failure};
 use crate::settings::with_default_host;
 use crate::term::exit::ExitStatus;
 use crate::term::output::print;
-use phalanx_config::{ContactPoint, schema};
-use phalanx_gossip::member::MemberId;
+use phalanx_config::ContactPoint;
+use phalanx_config::schema::{SettingKey, table};
+use phalanx_gossip::member::{MemberId, Role};
 use phalanx_node::wall_clock;
 use phalanx_time::{Timestamp, UtcDateTime};
 use phalanx_trust::issue::{Ca, FileBatch, NodeCertRequest, NodeKey, SigningRequest};
@@ -185,36 +186,44 @@ impl NodeCertArgs {
 
     /// Returns a node's settings. The cluster size is only included if this command is issuing
     /// certificates for the whole cluster.
-    fn settings_of(&self, id: &MemberId, chain: &Path, key: &Path) -> Vec<(String, Value)> {
+    fn settings_of(
+        &self,
+        id: &MemberId,
+        chain: &Path,
+        key: &Path,
+    ) -> Vec<(&'static SettingKey, Value)> {
         let number = id.as_str().parse::<u32>();
-        let (cluster, security) = match number {
-            Ok(_) => ("zeebe.broker.cluster", "zeebe.broker.network.security"),
-            Err(_) => ("zeebe.gateway.cluster", "zeebe.gateway.cluster.security"),
+        let role = match number {
+            Ok(_) => Role::Broker,
+            Err(_) => Role::Gateway,
         };
         let mut settings = vec![match number {
-            Ok(number) => (format!("{cluster}.nodeId"), json!(number)),
-            Err(_) => (format!("{cluster}.memberId"), json!(id.as_str())),
+            Ok(number) => (table::NODE_ID.key(role), json!(number)),
+            Err(_) => (table::MEMBER_ID.key(role), json!(id.as_str())),
         }];
         if !self.contact.is_empty() {
             let contacts: Vec<_> = self.contact.iter().map(ToString::to_string).collect();
-            settings.push((format!("{cluster}.initialContactPoints"), json!(contacts)));
+            settings.push((table::CONTACT_POINTS.key(role), json!(contacts)));
             let size = self.id.len();
             let has_number =
                 |number: usize| self.id.iter().any(|id| id.as_str() == number.to_string());
             if number.is_ok() && size > 1 && (0..size).all(has_number) {
-                settings.push((format!("{cluster}.clusterSize"), json!(size)));
+                settings.push((table::CLUSTER_SIZE.key(role), json!(size)));
             }
         }
-        settings.push((format!("{security}.enabled"), json!(true)));
-        for (name, file) in [("certificateChainPath", chain), ("privateKeyPath", key)] {
+        settings.push((table::TLS_ENABLED.key(role), json!(true)));
+        for (row, file) in [
+            (&table::CERTIFICATE_CHAIN_PATH, chain),
+            (&table::PRIVATE_KEY_PATH, key),
+        ] {
             let installed = match (&self.installed_in, file.file_name()) {
                 (Some(directory), Some(name)) => directory.join(name),
                 _ => absolute(file),
             };
-            settings.push((format!("{security}.{name}"), json!(installed)));
+            settings.push((row.key(role), json!(installed)));
         }
         if let Some(rule) = self.subject.identity_rule() {
-            settings.push((format!("{security}.peerIdentity.commonName"), json!([rule])));
+            settings.push((table::PEER_COMMON_NAME.key(role), json!([rule])));
         }
         settings
     }
@@ -264,29 +273,27 @@ fn file_stem(id: &MemberId) -> Result<String, CertsError> {
     }
 }
 
-fn as_yaml(settings: &[(String, Value)]) -> String {
+fn as_yaml(settings: &[(&SettingKey, Value)]) -> String {
     settings
         .iter()
-        .map(|(path, value)| format!("{path}: {value}\n"))
+        .map(|(key, value)| format!("{}: {value}\n", key.path))
         .collect()
 }
 
 /// Formats the settings as an environment file. Values are unquoted, since the file isn't meant for
 /// a shell.
-fn as_variables(settings: &[(String, Value)]) -> String {
+fn as_variables(settings: &[(&SettingKey, Value)]) -> String {
     let plain = |value: &Value| {
         value
             .as_str()
             .map_or_else(|| value.to_string(), str::to_owned)
     };
-    let line = |(path, value): &(String, Value)| {
-        let key = schema::keys().iter().find(|key| key.path == *path);
-        let variable = &key.expect("the setting should be in the schema").variable;
+    let line = |(key, value): &(&SettingKey, Value)| {
         let value = match value {
             Value::Array(items) => items.iter().map(plain).collect::<Vec<_>>().join(","),
             value => plain(value),
         };
-        format!("{variable}={value}\n")
+        format!("{}={value}\n", key.variable)
     };
     settings.iter().map(line).collect()
 }

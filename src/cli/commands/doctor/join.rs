@@ -34,7 +34,7 @@ pub(super) async fn run(role: Role, settings: &SettingArgs, format: OutputFormat
     let report = match result {
         Ok(report) => report,
         Err(error) => {
-            let failure = start_failure::from_start_error(&error, role, &loaded.settings);
+            let failure = start_failure::from_start_error(&error, &loaded.settings);
             failure.report.print();
             return failure.exit;
         }

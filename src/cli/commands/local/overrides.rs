@@ -5,29 +5,8 @@ use std::fmt;
 use serde::Serialize;
 
 use phalanx_config::LOG_LEVEL_VARIABLE;
-use phalanx_config::schema::{self, SettingKey};
+use phalanx_config::schema::{self, Group, SettingKey, SettingSpec, table};
 use phalanx_gossip::member::Role;
-
-/// Prefixes of the settings that identify, locate or connect the nodes.
-const TOPOLOGY: [&str; 10] = [
-    "management.server.",
-    "zeebe.broker.cluster.clusterSize",
-    "zeebe.broker.cluster.initialContactPoints",
-    "zeebe.broker.cluster.nodeId",
-    "zeebe.broker.cluster.zone",
-    "zeebe.broker.network.advertisedHost",
-    "zeebe.broker.network.host",
-    "zeebe.broker.network.internalApi.",
-    "zeebe.broker.network.portOffset",
-    "zeebe.broker.network.quic.port",
-];
-/// Prefixes of the settings that `--tls` replaces.
-const CREDENTIALS: [&str; 4] = [
-    "zeebe.broker.network.security.certificateChain",
-    "zeebe.broker.network.security.enabled",
-    "zeebe.broker.network.security.keyStore.",
-    "zeebe.broker.network.security.privateKey",
-];
 
 /// The names of the user's variables, grouped by effect. Values are never shown, as they may be
 /// secrets.
@@ -92,9 +71,22 @@ impl fmt::Display for Overrides {
     }
 }
 
+/// Returns whether the setting identifies, locates or connects the nodes, or is replaced by `--tls`.
 fn is_reserved(key: &SettingKey, tls: bool) -> bool {
-    let is_in = |prefixes: &[&str]| prefixes.iter().any(|prefix| key.path.starts_with(prefix));
-    is_in(&TOPOLOGY) || (tls && is_in(&CREDENTIALS))
+    let topology: [&SettingSpec; _] = [
+        &table::ADVERTISED_HOST,
+        &table::CLUSTER_SIZE,
+        &table::CONTACT_POINTS,
+        &table::HOST,
+        &table::NODE_ID,
+        &table::PORT_OFFSET,
+        &table::QUIC_PORT,
+        &table::ZONE,
+    ];
+    key.spec.group.is_management()
+        || key.spec.group == Group::InternalApi
+        || topology.iter().any(|row| key.is(row))
+        || (tls && key.is_tls_setup())
 }
 
 #[cfg(test)]

@@ -14,7 +14,7 @@ use super::overrides::Overrides;
 use crate::term::exit::CommandError;
 use crate::term::exit::ExitStatus;
 use crate::term::output::one_line;
-use phalanx_config::schema::SettingKey;
+use phalanx_config::schema::{SettingKey, SettingSpec, table};
 use phalanx_config::{ConfigError, Diagnostic, environment};
 use phalanx_gossip::member::Role;
 use phalanx_node::wall_clock;
@@ -72,16 +72,13 @@ impl LocalClusterPlan {
             .join(",");
         let nodes = (0..).zip(ports).map(|(id, (port, admin_port))| {
             let mut variables = vec![
-                ("ZEEBE_BROKER_CLUSTER_CLUSTERSIZE", size.to_string()),
-                (
-                    "ZEEBE_BROKER_CLUSTER_INITIALCONTACTPOINTS",
-                    contact_points.clone(),
-                ),
-                ("ZEEBE_BROKER_CLUSTER_NODEID", id.to_string()),
-                ("ZEEBE_BROKER_NETWORK_HOST", "127.0.0.1".to_owned()),
-                ("ZEEBE_BROKER_NETWORK_INTERNALAPI_PORT", port.to_string()),
-                ("ZEEBE_BROKER_NETWORK_QUIC_PORT", "0".to_owned()),
-                ("MANAGEMENT_SERVER_PORT", admin_port.to_string()),
+                (variable(&table::CLUSTER_SIZE), size.to_string()),
+                (variable(&table::CONTACT_POINTS), contact_points.clone()),
+                (variable(&table::NODE_ID), id.to_string()),
+                (variable(&table::HOST), "127.0.0.1".to_owned()),
+                (variable(&table::PORT), port.to_string()),
+                (variable(&table::QUIC_PORT), "0".to_owned()),
+                (variable(&table::ADMIN_PORT), admin_port.to_string()),
             ];
             variables.extend(files.next().into_iter().flatten());
             LocalNodePlan {
@@ -178,6 +175,10 @@ impl LocalNodePlan {
     }
 }
 
+fn variable(row: &SettingSpec) -> &'static str {
+    &row.key(Role::Broker).variable
+}
+
 fn loopback(port: u16) -> SocketAddr {
     (Ipv4Addr::LOCALHOST, port).into()
 }
@@ -254,15 +255,12 @@ fn make_certificates(
             .map_err(failed)?;
         let text = |path: &Path| path.display().to_string();
         Ok([
-            ("ZEEBE_BROKER_NETWORK_SECURITY_ENABLED", "true".to_owned()),
+            (variable(&table::TLS_ENABLED), "true".to_owned()),
             (
-                "ZEEBE_BROKER_NETWORK_SECURITY_CERTIFICATECHAINPATH",
+                variable(&table::CERTIFICATE_CHAIN_PATH),
                 text(&made.certificate_chain),
             ),
-            (
-                "ZEEBE_BROKER_NETWORK_SECURITY_PRIVATEKEYPATH",
-                text(&made.private_key),
-            ),
+            (variable(&table::PRIVATE_KEY_PATH), text(&made.private_key)),
         ])
     };
     (0..size).map(make).collect()

@@ -11,6 +11,7 @@ use super::validate::ScenarioLineError;
 use crate::NodeId;
 use crate::model::rng::SimRng;
 use crate::scenario::ScenarioCase;
+use phalanx_config::schema::table;
 use phalanx_config::source::yaml::{YamlContent, YamlKey, YamlNode};
 use phalanx_config::{ConfigError, FilePosition, LoadedConfig};
 use phalanx_gossip::member::{MemberId, Role};
@@ -79,8 +80,7 @@ pub(crate) fn member_id(node: NodeId, role: Role) -> MemberId {
 
 /// Returns whether the voters are listed in `voters` rather than derived from `clusterSize`.
 fn has_listed_voters(config: &LoadedConfig) -> bool {
-    let mut settings = config.settings.iter();
-    settings.any(|setting| setting.key.path.ends_with(".voters") && !setting.values.is_empty())
+    !config.settings.get(&table::VOTERS).is_empty()
 }
 
 impl NodeTable {
@@ -110,19 +110,15 @@ impl NodeSpec {
         overrides: Option<&ConfigOverrides>,
         file: &Path,
     ) -> Result<LoadedConfig, ConfigError> {
-        let section = match self.role {
-            Role::Broker => "ZEEBE_BROKER_NETWORK_SECURITY",
-            Role::Gateway => "ZEEBE_GATEWAY_CLUSTER_SECURITY",
-        };
         let variables = [
-            ("CERTIFICATECHAINPATH", "node.pem"),
-            ("PRIVATEKEYPATH", "node.key"),
-            ("ENABLED", "true"),
+            (table::CERTIFICATE_CHAIN_PATH.key(self.role), "node.pem"),
+            (table::PRIVATE_KEY_PATH.key(self.role), "node.key"),
+            (table::TLS_ENABLED.key(self.role), "true"),
         ];
         let environment = variables
             .iter()
             .take(if self.tls { 3 } else { 2 })
-            .map(|(name, value)| (format!("{section}_{name}"), (*value).to_owned()));
+            .map(|(key, value)| (key.variable.clone(), (*value).to_owned()));
         let trees: Vec<YamlNode> = self
             .config
             .iter()

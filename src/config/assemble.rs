@@ -1,0 +1,210 @@
+//! Copies settings into the node's and the management port's configuration.
+//!
+//! Nothing here can fail. Values that are derived from several settings and may turn out to be
+//! invalid, such as a broker's id, are filled in by `validate`.
+
+use crate::admin::{AdminConfig, AdminTlsConfig, ClientCertConfig, MetricsPort};
+use crate::schema::{Setting, SettingSpec, table};
+use crate::settings::ResolvedSettings;
+use crate::value::kind::is_wildcard;
+use phalanx_gossip::member::{MemberId, Role};
+use phalanx_node::{JoinTokenSource, NodeConfig, TlsSource};
+use phalanx_protocol::membership::VOTERS_MAX;
+use phalanx_trust::{
+    ClientAuth, InlinePem, KeyStore, Passphrase, PeerIdentityConfig, SystemRoots, TlsConfig,
+};
+
+pub(super) fn node(role: Role, settings: &ResolvedSettings) -> NodeConfig {
+    let has_tls = settings.get(&table::TLS_ENABLED);
+    let ready_members = settings.get(&table::READY_MEMBERS);
+    let brokers = settings.get(&table::CLUSTER_SIZE).unwrap_or(1);
+    let contacts = settings.get(&table::CONTACT_POINTS).into_iter();
+    let token = settings.get(&table::TOKEN).map(JoinTokenSource::Inline);
+    let token_file = settings.get(&table::TOKEN_FILE).map(JoinTokenSource::File);
+    let host = settings.get(&table::HOST);
+    let mut node = NodeConfig {
+        member_id: settings.get(&table::MEMBER_ID),
+        role,
+        cluster_name: settings.get(&table::CLUSTER_NAME),
+        cluster_id: settings.get(&table::CLUSTER_ID),
+        bind_host: settings.get(&table::INTERNAL_HOST).unwrap_or(host),
+        bind_port: settings.get(&table::PORT),
+        advertised_host: advertised_host(settings),
+        advertised_port: settings.get(&table::ADVERTISED_PORT),
+        contact_points: contacts.map(|contact| contact.point).collect(),
+        join_retry_refused: settings.get(&table::JOIN_RETRY_REFUSED),
+        explicit_plaintext: !has_tls && settings.setting(&table::TLS_ENABLED).is_explicit(),
+        ready_members,
+        cluster_size: brokers.max(ready_members),
+        voters: voters(settings, brokers),
+        udp: settings.get(&table::UDP_ENABLED),
+        transport: settings.get(&table::TRANSPORT),
+        quic_port: settings.get(&table::QUIC_PORT),
+        tls: has_tls.then(|| TlsSource::Files(Box::new(cluster_tls(settings)))),
+        reload_interval: settings.get(&table::RELOAD_INTERVAL),
+        trust_overlap: settings.get(&table::TRUST_OVERLAP),
+        handshake_timeout: settings.get(&table::HANDSHAKE_TIMEOUT),
+        dial_back: settings.get(&table::DIAL_BACK),
+        expired_member: settings.get(&table::ON_CERTIFICATE_EXPIRY),
+        token: token_file.or(token),
+        ..NodeConfig::new(numeric_id(0))
+    };
+
+    node.sockets.send_buffer = settings.get(&table::SOCKET_SEND_BUFFER);
+    node.sockets.receive_buffer = settings.get(&table::SOCKET_RECEIVE_BUFFER);
+
+    let messaging = &mut node.messaging;
+    messaging.message_len_max = settings.get(&table::MAX_MESSAGE_SIZE);
+    messaging.heartbeat_interval = settings.get(&table::HEARTBEAT_INTERVAL);
+    messaging.heartbeat_timeout = settings.get(&table::HEARTBEAT_TIMEOUT);
+    messaging.request_timeout = settings.get(&table::REQUEST_TIMEOUT);
+    messaging.compression = settings.get(&table::MESSAGE_COMPRESSION);
+
+    let swim = &mut node.membership;
+    swim.broadcast_updates = settings.get(&table::BROADCAST_UPDATES);
+    swim.broadcast_disputes = settings.get(&table::BROADCAST_DISPUTES);
+    swim.notify_suspect = settings.get(&table::NOTIFY_SUSPECT);
+    swim.gossip_interval = settings.get(&table::GOSSIP_INTERVAL);
+    swim.gossip_fanout = settings.get(&table::GOSSIP_FANOUT);
+    swim.probe_interval = settings.get(&table::PROBE_INTERVAL);
+    swim.probe_timeout = settings.get(&table::PROBE_TIMEOUT);
+    swim.suspect_probes = settings.get(&table::SUSPECT_PROBES);
+    swim.failure_timeout = settings.get(&table::FAILURE_TIMEOUT);
+    swim.sync_interval = settings.get(&table::SYNC_INTERVAL);
+    swim.suspicion_floor = settings
+        .get(&table::SUSPICION_FLOOR)
+        .min(swim.failure_timeout);
+    node
+}
+
+/// Returns the most specific host that isn't a wildcard.
+fn advertised_host(settings: &ResolvedSettings) -> Option<String> {
+    let hosts = [
+        settings.get(&table::INTERNAL_ADVERTISED_HOST),
+        settings.get(&table::INTERNAL_HOST),
+        settings.get(&table::ADVERTISED_HOST),
+        Some(settings.get(&table::HOST)),
+    ];
+    hosts.into_iter().flatten().find(|host| !is_wildcard(host))
+}
+
+/// Returns the listed voters, or else the lowest-numbered brokers if the cluster size is set.
+fn voters(settings: &ResolvedSettings, brokers: usize) -> Vec<MemberId> {
+    let listed = settings.get(&table::VOTERS);
+    let has_size = settings.setting(&table::CLUSTER_SIZE).is_explicit();
+    // Ids that include a zone can't be derived from the cluster size.
+    if listed.is_empty() && has_size && settings.get(&table::ZONE).is_none() {
+        (0..brokers.min(VOTERS_MAX)).map(numeric_id).collect()
+    } else {
+        listed
+    }
+}
+
+fn numeric_id(number: usize) -> MemberId {
+    MemberId::new(&number.to_string()).expect("a number should be a valid member id")
+}
+
+fn cluster_tls(settings: &ResolvedSettings) -> TlsConfig {
+    let password = settings
+        .get(&table::PRIVATE_KEY_PASSWORD)
+        .map(Passphrase::Literal);
+    let password_file = settings
+        .get(&table::PRIVATE_KEY_PASSWORD_FILE)
+        .map(Passphrase::File);
+    let contacts = settings.get(&table::CONTACT_POINTS).into_iter();
+    TlsConfig {
+        certificate_chain: settings
+            .get(&table::CERTIFICATE_CHAIN_PATH)
+            .unwrap_or_default(),
+        private_key: settings.get(&table::PRIVATE_KEY_PATH).unwrap_or_default(),
+        inline: InlinePem {
+            certificate_chain: settings.get(&table::CERTIFICATE_CHAIN),
+            private_key: settings.get(&table::PRIVATE_KEY),
+        },
+        key_store: settings.get(&table::KEY_STORE).map(|file| KeyStore {
+            file,
+            password: settings.get(&table::KEY_STORE_PASSWORD).unwrap_or_default(),
+        }),
+        passphrase: password_file.or(password),
+        key_permissions: settings.get(&table::FILE_PERMISSIONS),
+        trusted_certificates: settings.get(&table::TRUSTED_CERTIFICATES_PATH),
+        revoked_certificates: settings.get(&table::REVOKED_CERTIFICATES_PATH),
+        system_roots: settings.get(&table::SYSTEM_ROOTS),
+        contact_hosts: contacts.map(|contact| contact.point.host).collect(),
+        peer_identity: PeerIdentityConfig {
+            common_name: settings.get(&table::PEER_COMMON_NAME),
+            dns: settings.get(&table::PEER_DNS),
+            ip: settings.get(&table::PEER_IP),
+            uri: settings.get(&table::PEER_URI),
+            hostname_verification: settings.get(&table::HOSTNAME_VERIFICATION),
+        },
+        client_auth: settings.get(&table::CLIENT_AUTH),
+        require_post_quantum: settings.get(&table::REQUIRE_POST_QUANTUM),
+    }
+}
+
+/// Returns the management port's configuration, or `None` if both of its ports are disabled.
+pub(super) fn admin(settings: &ResolvedSettings) -> Option<AdminConfig> {
+    let token = settings
+        .get(&table::ADMIN_TOKEN)
+        .map(JoinTokenSource::Inline);
+    let token_file = settings
+        .get(&table::ADMIN_TOKEN_FILE)
+        .map(JoinTokenSource::File);
+    let admin = AdminConfig {
+        address: settings.get(&table::ADMIN_ADDRESS),
+        port: settings.get(&table::ADMIN_PORT),
+        metrics: settings.get(&table::METRICS_PORT).map(|port| MetricsPort {
+            address: settings.get(&table::METRICS_ADDRESS),
+            port,
+        }),
+        token: token_file.or(token),
+        metrics_public: settings.get(&table::METRICS_PUBLIC),
+        tls: admin_tls_trigger(settings).map(|_| admin_tls(settings)),
+    };
+    (admin.port.is_some() || admin.metrics.is_some()).then_some(admin)
+}
+
+/// Returns the setting that enables TLS on the management port, if any.
+pub(super) fn admin_tls_trigger(settings: &ResolvedSettings) -> Option<&Setting> {
+    if settings.get(&table::SSL_ENABLED) == Some(false) {
+        return None;
+    }
+    let triggers: [&SettingSpec; _] = [
+        &table::SSL_ENABLED,
+        &table::SSL_CERTIFICATE,
+        &table::SSL_PRIVATE_KEY,
+        &table::SSL_KEY_STORE,
+        &table::SSL_TRUST_CERTIFICATE,
+    ];
+    settings.first_set(&triggers)
+}
+
+fn admin_tls(settings: &ResolvedSettings) -> AdminTlsConfig {
+    let trust = TlsConfig {
+        certificate_chain: settings.get(&table::SSL_CERTIFICATE).unwrap_or_default(),
+        private_key: settings.get(&table::SSL_PRIVATE_KEY).unwrap_or_default(),
+        passphrase: settings
+            .get(&table::SSL_PRIVATE_KEY_PASSWORD)
+            .map(Passphrase::Literal),
+        key_store: settings.get(&table::SSL_KEY_STORE).map(|file| KeyStore {
+            file,
+            password: settings
+                .get(&table::SSL_KEY_STORE_PASSWORD)
+                .unwrap_or_default(),
+        }),
+        // The cluster's revocations apply to the management port too.
+        revoked_certificates: settings.get(&table::REVOKED_CERTIFICATES_PATH),
+        system_roots: SystemRoots::Off,
+        ..TlsConfig::default()
+    };
+    let client_auth = settings.get(&table::SSL_CLIENT_AUTH);
+    let clients = settings
+        .get(&table::SSL_TRUST_CERTIFICATE)
+        .filter(|_| client_auth != ClientAuth::None)
+        .map(|authorities| ClientCertConfig {
+            authorities,
+            is_required: client_auth == ClientAuth::Required,
+        });
+    AdminTlsConfig { trust, clients }
+}
