@@ -357,7 +357,10 @@ fn parse(key: &SettingKey, text: &str) -> Result<SettingValue, (String, String)>
         }
     };
     let kind = key.spec.kind;
-    let accepted = format!("accepted: {kind}{}", kind.hint());
+    let mut accepted = format!("accepted: {kind}{}", kind.hint());
+    if key.is(&table::NODE_ID) && text.contains(char::is_alphabetic) {
+        accepted += ". Brokers are numbered; for a named member, use `phalanx gateway --id NAME`";
+    }
     Err((
         format!("{:?}: {cause}", for_error_message(key, text)),
         accepted,

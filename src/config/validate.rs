@@ -23,7 +23,11 @@ pub(super) fn check_sources(section: Role, diagnostics: &mut Diagnostics) {
         let text = format!(
             "this setting applies to the other role, and nothing is set under zeebe.{section}"
         );
-        let remedy = format!("did you mean to start a {section}?");
+        let other = match section {
+            Role::Broker => Role::Gateway,
+            Role::Gateway => Role::Broker,
+        };
+        let remedy = format!("did you mean to start a {other}?");
         let warning = Diagnostic::new(None, source, text, remedy);
         diagnostics.warnings.push(warning);
     }

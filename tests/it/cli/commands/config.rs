@@ -331,7 +331,7 @@ fn config_check_succeeds_despite_warnings() {
         ("ZEEBE_BROKER_NETWROK_HOST=x", "ZEEBE_BROKER_NETWORK_HOST?"),
         (
             "ZEEBE_GATEWAY_CLUSTER_PORT=1",
-            "other role zeebe.broker did you mean to start a broker?",
+            "other role zeebe.broker did you mean to start a gateway?",
         ),
         (
             "ZEEBE_GATEWAY_SECURITY_ENABLED=true",
