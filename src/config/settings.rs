@@ -20,8 +20,8 @@ const SHOWN_LEN_MAX: usize = 80;
 #[derive(Clone, Debug, Default)]
 pub struct ResolvedSettings {
     settings: Vec<Setting>,
-    /// Settings left unset by a bare YAML key, along with where that key appears.
-    bare_keys: Vec<(&'static SettingKey, SettingSource)>,
+    /// Settings left unset by a bare YAML key, an empty section or an empty file.
+    bare_keys: Vec<RawSettingValue>,
 }
 
 /// One line of `phalanx config show`, representing a scalar, a list element or an empty list.
@@ -67,7 +67,7 @@ impl ResolvedSettings {
             match variable.or(in_file) {
                 Some(blank) if blank.is_blank() => {
                     if blank.is_bare() {
-                        bare_keys.push((key, blank.source.clone()));
+                        bare_keys.push(blank.clone());
                     }
                     diagnostics.warnings.extend(blank_warning(blank, in_file));
                     Setting::default_of(key)
@@ -111,16 +111,26 @@ impl ResolvedSettings {
             .collect()
     }
 
-    /// Returns an error for each setting that a bare key in `new` would clear. A template produces
-    /// a bare key when a value is missing.
+    /// Returns an error for each setting that a bare key, an empty section or an empty file would
+    /// clear. Templates produce all three when their input is missing.
     pub(super) fn validate_reload(&self, new: &Self) -> Vec<Diagnostic> {
         let changed = self.changed(new);
         new.bare_keys
             .iter()
-            .filter(|(key, _)| changed.iter().any(|changed| changed.is(key.spec)))
-            .map(|(key, source)| {
-                let text = "is empty and would clear the running node's value";
-                Diagnostic::new(Some(key), source, text, key.empty_value_remedy())
+            .filter(|bare| changed.iter().any(|key| key.is(bare.key.spec)))
+            .map(|bare| {
+                let (text, remedy) = match bare.syntax {
+                    ValueSyntax::EmptySection => (
+                        "would be cleared because its section or the whole file is empty",
+                        "restore the contents, or to clear it on purpose, remove the empty section \
+                         and keep at least one setting in the file",
+                    ),
+                    _ => (
+                        "is empty and would clear the running node's value",
+                        bare.key.empty_value_remedy(),
+                    ),
+                };
+                Diagnostic::new(Some(bare.key), &bare.source, text, remedy)
             })
             .collect()
     }
@@ -300,7 +310,7 @@ fn blank_warning(blank: &RawSettingValue, in_file: Option<&RawSettingValue>) -> 
         || key.has_risky_default()
         || in_file.is_some_and(|raw| !raw.is_blank())
         || (source.is_variable() && !key.default.is_empty());
-    if !is_suspicious || blank.syntax == ValueSyntax::NullSection {
+    if !is_suspicious || blank.syntax == ValueSyntax::EmptySection {
         return None;
     }
     let text = match key.default {

@@ -91,9 +91,12 @@ pub(super) fn find(name: &str) -> Option<SettingKeyMatch> {
     })
 }
 
-/// Returns the keys nested anywhere below `path`.
+/// Returns the keys nested anywhere below `path`, which is empty for the top level.
 pub(super) fn keys_below(path: &str) -> impl Iterator<Item = &'static SettingKey> + use<> {
-    let prefix = variable(path) + "_";
+    let prefix = match path {
+        "" => String::new(),
+        path => variable(path) + "_",
+    };
     keys()
         .iter()
         .filter(move |key| key.variable.starts_with(&prefix))

@@ -38,8 +38,8 @@ pub(crate) enum ValueSyntax {
     EmptyList,
     /// A bare YAML key, with no value.
     Null,
-    /// The key itself is absent, but an enclosing section is a bare YAML key.
-    NullSection,
+    /// The key itself is absent, but an enclosing section or the whole file is empty.
+    EmptySection,
     /// A YAML scalar.
     Scalar,
     /// An environment variable.
@@ -52,9 +52,9 @@ impl RawSettingValue {
         !self.has_value() && (self.is_bare() || !self.key.spec.is_list)
     }
 
-    /// Returns whether the key or an enclosing section is a bare YAML key.
+    /// Returns whether this is a bare YAML key or part of an empty section or file.
     pub(crate) fn is_bare(&self) -> bool {
-        matches!(self.syntax, ValueSyntax::Null | ValueSyntax::NullSection)
+        matches!(self.syntax, ValueSyntax::Null | ValueSyntax::EmptySection)
     }
 
     /// Returns whether there is any text besides whitespace.
@@ -220,7 +220,7 @@ impl<'a> ConfigSourceReader<'a> {
         for leaf in flatten::leaves(root) {
             let path = &leaf.path;
             let source = source_at(leaf.at);
-            let is_section = path.is_empty() || schema::keys_below(path).next().is_some();
+            let is_section = schema::keys_below(path).next().is_some();
             if !is_section {
                 let syntax = if leaf.is_empty_list {
                     ValueSyntax::EmptyList
@@ -230,16 +230,16 @@ impl<'a> ConfigSourceReader<'a> {
                     ValueSyntax::Scalar
                 };
                 self.read_entry(path, leaf.text, syntax, source, &source_at(leaf.name_at));
-            } else if leaf.is_null {
+            } else if !leaf.is_scalar {
                 for key in schema::keys_below(path) {
                     self.add(RawSettingValue {
                         key,
                         source: source.clone(),
                         texts: BTreeMap::from([(None, (String::new(), source.clone()))]),
-                        syntax: ValueSyntax::NullSection,
+                        syntax: ValueSyntax::EmptySection,
                     });
                 }
-            } else if leaf.is_scalar {
+            } else {
                 let name = if path.is_empty() { "the file" } else { path };
                 let text = format!("{name} must contain keys, not a single value");
                 let error = Diagnostic::new(None, &source, text, "expected key: value");

@@ -324,7 +324,35 @@ fn bare_key_cannot_clear_value_on_reload() {
             panic!("{bare}: {problems:?}");
         };
         assert!(problem.to_string().contains(path), "{problem}");
-        assert!(running.validate_reload(&settings("")).is_empty(), "{path}");
+        let removed = settings("zeebe.broker.cluster.nodeId: 0");
+        assert!(running.validate_reload(&removed).is_empty(), "{path}");
+    }
+}
+
+#[test]
+fn empty_file_cannot_clear_value_on_reload() {
+    let settings = |yaml: &str| load_yaml(Role::Broker, yaml, &[]).unwrap().settings;
+    let running = settings("zeebe.broker.network.security.revokedCertificatesPath: revoked");
+    for yaml in [
+        "",
+        " \n",
+        "# comment",
+        "---",
+        "null",
+        "{}",
+        "[]",
+        "zeebe: {}",
+    ] {
+        let empty = settings(yaml);
+        assert_eq!(
+            running.validate_reload(&empty).len(),
+            1,
+            "{yaml:?} should be refused"
+        );
+        assert!(
+            empty.validate_reload(&empty).is_empty(),
+            "{yaml:?} should be accepted if it clears nothing"
+        );
     }
 }
 
