@@ -15,13 +15,25 @@ use phalanx_gossip::member::Role;
 
 /// Products whose settings may have been meant to enable TLS.
 const PRODUCTS: [&str; 3] = ["zeebe", "camunda", "spring"];
+/// Prefixes that people guess from the product's name, each with the one that Phalanx reads.
+const GUESSED_PREFIXES: [(&str, &str); 3] = [
+    ("phalanxbroker", "zeebebroker"),
+    ("phalanxgateway", "zeebegateway"),
+    ("phalanxmanagement", "management"),
+];
+/// The roots of all the settings that Phalanx reads.
+const OWN_ROOTS: [&str; 3] = ["zeebebroker", "zeebegateway", "management"];
+/// Words that can only refer to one of our protections, wherever they appear.
+const OWN_WORDS: [&str; 2] = ["peeridentity", "revokedcertificates"];
+/// Spring's settings for Zeebe's REST API, which mirror those for the management port.
+const REST_TLS_SECTION: &str = "serverssl";
 /// Sections where any unknown key is an error.
 const SECURITY_SECTIONS: [&str; 3] = [
     "zeebebrokernetworksecurity",
     "zeebegatewayclustersecurity",
     "managementserverssl",
 ];
-/// Sections where any name containing "token" is assumed to mean one of our token settings.
+/// Sections where a name that mentions a token or another protection is assumed to mean ours.
 const OWN_SECTIONS: [&str; 4] = [
     "zeebebrokercluster",
     "zeebebrokernetwork",
@@ -42,7 +54,7 @@ const SPRING_SOURCES: [&str; 5] = [
     "springconfigname",
 ];
 /// The words that make up section names, used to recognise a setting in the wrong section.
-const SECTION_WORDS: [&str; 14] = [
+const SECTION_WORDS: [&str; 15] = [
     "broker",
     "camunda",
     "cluster",
@@ -52,6 +64,7 @@ const SECTION_WORDS: [&str; 14] = [
     "membership",
     "network",
     "peeridentity",
+    "phalanx",
     "security",
     "server",
     "ssl",
@@ -68,33 +81,56 @@ const TYPO_DISTANCE_MAX: usize = 2;
 pub(crate) struct UnknownName {
     name: String,
     normalized: String,
+    /// The key that this name is a misspelling of.
+    misspelled: Option<&'static SettingKey>,
     source: SettingSource,
+    /// Whether the value would carry a join token if it were a contact point.
+    has_token: bool,
 }
 
 impl UnknownName {
     /// Returns `None` for a variable that has nothing to do with Phalanx, such as `HOME`.
-    pub(crate) fn new(name: &str, source: &SettingSource) -> Option<Self> {
+    pub(crate) fn new(name: &str, value: &str, source: &SettingSource) -> Option<Self> {
+        let mut normalized = normalize(name);
+        // Drop any list index.
+        normalized.truncate(
+            normalized
+                .trim_end_matches(|c: char| c.is_ascii_digit())
+                .len(),
+        );
+        for (guessed, actual) in GUESSED_PREFIXES {
+            if normalized.starts_with(guessed) {
+                normalized.replace_range(..guessed.len(), actual);
+            }
+        }
         let unknown = Self {
             name: name.to_owned(),
-            normalized: normalize(name),
+            misspelled: misspelled_key(&normalized),
+            normalized,
             source: source.clone(),
+            has_token: value.contains('@'),
         };
         let is_relevant = source.is_file()
             || unknown.is_in(&PRODUCTS)
             || unknown.is_in(&["management"])
-            || unknown.misspelled_key().is_some();
+            || unknown.misspelled.is_some();
         is_relevant.then_some(unknown)
     }
 
     /// Adds an error or a warning for this name.
     pub(crate) fn report(&self, role: Role, is_switch_set: bool, diagnostics: &mut Diagnostics) {
-        let intended = self.misplaced_key(role).or_else(|| self.misspelled_key());
+        let intended = self
+            .misplaced_key(role)
+            .or(self.misspelled)
+            .or_else(|| self.resembled_guard(role));
         let hint = intended.map(|key| self.did_you_mean(key));
         let switch = table::TLS_ENABLED.key(self.named_role().unwrap_or(role));
         let (is_error, remedy) = if self.is_near_token() {
             let fallback = || self.did_you_mean(self.token_key(role));
             (true, hint.unwrap_or_else(fallback))
-        } else if self.is_in_security_section() {
+        } else if self.is_in_security_section()
+            || intended.is_some_and(|key| self.loses_protection(key))
+        {
             let fallback = "remove it, or look up its name with `phalanx config env`";
             (true, hint.unwrap_or_else(|| fallback.to_owned()))
         } else if self.is_in(&CLIENT_SECURITY_SECTIONS) {
@@ -139,7 +175,13 @@ impl UnknownName {
     /// A misspelled TLS switch doesn't count, because it is harmless once the real switch is set.
     fn is_in_security_section(&self) -> bool {
         let is_inside = |key: &SettingKey| key.spec.group.guards_access() && !key.is_tls_switch();
-        self.is_in(&SECURITY_SECTIONS) || self.misspelled_key().is_some_and(is_inside)
+        self.is_in(&SECURITY_SECTIONS) || self.misspelled.is_some_and(is_inside)
+    }
+
+    /// Returns whether ignoring this name would remove a protection, given the key it stands for.
+    fn loses_protection(&self, intended: &SettingKey) -> bool {
+        (intended.guards_access() && !self.is_in(&[REST_TLS_SECTION]))
+            || (intended.is(&table::CONTACT_POINTS) && self.has_token)
     }
 
     fn did_you_mean(&self, key: &SettingKey) -> String {
@@ -150,10 +192,7 @@ impl UnknownName {
     /// token such as `zeebe.broker.data.backup.azure.sasToken`.
     fn is_near_token(&self) -> bool {
         let rest = strip_sections(&self.normalized);
-        let is_close = |name| strsim::osa_distance(rest, name) <= TYPO_DISTANCE_MAX;
-        let is_token = |key: &SettingKey| {
-            key.is_join_token() || key.is(&table::ADMIN_TOKEN) || key.is(&table::ADMIN_TOKEN_FILE)
-        };
+        let is_close = |name| edit_distance(rest, name) <= TYPO_DISTANCE_MAX;
         [
             "token",
             "tokenfile",
@@ -164,7 +203,7 @@ impl UnknownName {
         .into_iter()
         .any(is_close)
             || (self.is_in(&OWN_SECTIONS) && rest.contains("token"))
-            || self.misspelled_key().is_some_and(is_token)
+            || self.misspelled.is_some_and(is_token)
     }
 
     fn token_key(&self, role: Role) -> &'static SettingKey {
@@ -183,22 +222,27 @@ impl UnknownName {
     }
 
     /// Returns whether the name might be an attempt to enable TLS. That is the case if it mentions
-    /// TLS, could import the TLS switch or is a misspelling of the switch. Phalanx's own TLS
-    /// settings count even without their `zeebe` prefix.
+    /// TLS, could import the TLS switch or resembles the switch. Another program's section in the
+    /// same file doesn't count.
     fn may_enable_tls(&self, intended: Option<&SettingKey>) -> bool {
         let is_ours = intended.is_some_and(|key| key.spec.group == Group::Security);
         self.is_in(&SPRING_SOURCES)
-            || self.misspelled_key().is_some_and(SettingKey::is_tls_switch)
-            || ((self.is_in(&PRODUCTS) || is_ours) && self.mentions_tls())
+            || intended.is_some_and(SettingKey::is_tls_switch)
+            || ((self.is_in(&PRODUCTS) || is_ours) && mentions_tls(&self.name))
+            || (!self.is_management() && self.leading_parts().any(mentions_tls))
     }
 
-    fn mentions_tls(&self) -> bool {
-        // Keep the separators so that letters from adjacent words can't form a match.
-        let name = self.name.to_ascii_lowercase();
-        let name = FALSE_SSL_WORDS
-            .iter()
-            .fold(name, |name, word| name.replace(word, "_"));
-        self.normalized.contains("security") || name.contains("tls") || name.contains("ssl")
+    /// Returns the parts of a dotted name, up to and including the first that isn't a section word.
+    fn leading_parts(&self) -> impl Iterator<Item = &str> {
+        let parts = self.name.split('.');
+        let is_section = |part: &&str| strip_sections(&normalize(part)).is_empty();
+        let sections = parts.clone().take_while(is_section).count();
+        parts.take(sections + 1)
+    }
+
+    /// Returns whether the name is under one of our roots, or is in the file without naming a product.
+    fn is_meant_for_us(&self) -> bool {
+        self.is_in(&OWN_ROOTS) || (self.source.is_file() && !self.is_in(&PRODUCTS))
     }
 
     fn named_role(&self) -> Option<Role> {
@@ -217,46 +261,99 @@ impl UnknownName {
 
     /// Returns the key this name would match if it were in the right section.
     fn misplaced_key(&self, role: Role) -> Option<&'static SettingKey> {
-        if self.is_in(&CLIENT_NETWORK_SECTIONS) {
-            return None;
-        }
-        let name = self
-            .normalized
-            .trim_end_matches(|c: char| c.is_ascii_digit());
-        let is_match = |key: &&SettingKey| {
-            let last_part = key.path.rsplit('.').next().unwrap_or_default();
-            // On its own, `enabled` could be the switch for anything.
-            if last_part == "enabled" && !self.mentions_tls() {
-                return false;
-            }
-            let sections = name.strip_suffix(&normalize(last_part));
-            sections.is_some_and(|sections| strip_sections(sections).is_empty())
-        };
+        let name = self.normalized.as_str();
+        let is_match = |key: &&SettingKey| self.is_misplaced(key);
         // If several keys match, as with ports, prefer the one with a default since it is the most
         // commonly used.
         let rank = |key: &&SettingKey| {
-            let distance = strsim::osa_distance(name, &normalize(&key.path));
+            let distance = edit_distance(name, &normalize(&key.path));
             (key.default.is_empty(), distance)
         };
         self.candidate_keys(role).filter(is_match).min_by_key(rank)
     }
 
-    /// Returns the key that differs from this name only by a typo or by the `zeebe` prefix.
-    fn misspelled_key(&self) -> Option<&'static SettingKey> {
+    fn is_misplaced(&self, key: &SettingKey) -> bool {
+        if self.is_in(&CLIENT_NETWORK_SECTIONS) && !key.is_security_setting() {
+            return false;
+        }
         let name = self.normalized.as_str();
-        let distance = |known: &SettingKeySpelling| {
-            let known_name = known.normalized.as_str();
-            let distance = match known_name.len().abs_diff(name.len()) {
-                _ if known_name.strip_prefix("zeebe") == Some(name) => 0,
-                ..=TYPO_DISTANCE_MAX => strsim::osa_distance(name, known_name),
-                _ => return None,
-            };
-            (distance <= TYPO_DISTANCE_MAX).then_some((distance, known.key))
-        };
-        let close = schema::names().iter().filter_map(distance);
-        let (_, key) = close.min_by_key(|(distance, _)| *distance)?;
-        Some(key)
+        let last_part = normalize(key.path.rsplit('.').next().unwrap_or_default());
+        let sections = name.strip_suffix(&last_part);
+        if key.is_tls_switch() || key.is(&table::SSL_ENABLED) {
+            // On its own, `enabled` could be the switch for anything, while `tls: true` is clear
+            // even without it.
+            let sections = sections.unwrap_or(name);
+            let is_in_parent = sections != name && OWN_SECTIONS.contains(&sections);
+            return is_in_parent
+                || (mentions_tls(&self.name) && strip_sections(sections).is_empty());
+        }
+        // Deployments define variables such as `ZEEBE_BROKER_IP` for their own use.
+        let has_context =
+            self.source.is_file() || self.is_in(&OWN_SECTIONS) || mentions_tls(&self.name);
+        (has_context || !key.is_identity_rule())
+            && sections.is_some_and(|sections| strip_sections(sections).is_empty())
     }
+
+    /// Returns the protection that this name resembles, even if it is both misplaced and misspelled.
+    fn resembled_guard(&self, role: Role) -> Option<&'static SettingKey> {
+        let name = self.normalized.as_str();
+        let rest = strip_sections(name);
+        let is_match = |key: &&SettingKey| {
+            let first_part = normalize(key.spec.name.split('.').next().unwrap_or_default());
+            let stem = first_part.trim_end_matches("path");
+            let is_typo = |word: &str| edit_distance(rest, word) <= TYPO_DISTANCE_MAX;
+            let is_close = rest.starts_with(stem)
+                || is_typo(stem)
+                || is_typo(&normalize(key.spec.name))
+                || name.contains(&format!("security{stem}"));
+            let is_unambiguous = self.is_in(&OWN_SECTIONS) || OWN_WORDS.contains(&stem);
+            (is_close && self.is_meant_for_us()) || (is_unambiguous && name.contains(stem))
+        };
+        // `enabled` and `token` are too common to match loosely, and have their own rules.
+        self.candidate_keys(role)
+            .filter(|key| key.guards_access() && !key.is(&table::SSL_ENABLED) && !is_token(key))
+            .filter(is_match)
+            .min_by_key(|key| edit_distance(name, &normalize(&key.path)))
+    }
+}
+
+/// Returns the key that differs from a normalized name only by a typo or by the `zeebe` prefix.
+fn misspelled_key(name: &str) -> Option<&'static SettingKey> {
+    let distance = |known: &SettingKeySpelling| {
+        let known_name = known.normalized.as_str();
+        let distance = match known_name.len().abs_diff(name.len()) {
+            _ if known_name.strip_prefix("zeebe") == Some(name) => 0,
+            ..=TYPO_DISTANCE_MAX => edit_distance(name, known_name),
+            _ => return None,
+        };
+        (distance <= TYPO_DISTANCE_MAX).then_some((distance, known.key))
+    };
+    let close = schema::names().iter().filter_map(distance);
+    let (_, key) = close.min_by_key(|(distance, _)| *distance)?;
+    Some(key)
+}
+
+/// Returns the edit distance between two normalized names. Keys share long prefixes, so skipping
+/// them saves most of the work.
+fn edit_distance(a: &str, b: &str) -> usize {
+    let common = a.bytes().zip(b.bytes()).take_while(|(a, b)| a == b).count();
+    strsim::osa_distance(&a[common..], &b[common..])
+}
+
+fn is_token(key: &SettingKey) -> bool {
+    key.is_join_token() || key.is(&table::ADMIN_TOKEN) || key.is(&table::ADMIN_TOKEN_FILE)
+}
+
+fn mentions_tls(name: &str) -> bool {
+    // Keep the separators so that letters from adjacent words can't form a match.
+    let name = FALSE_SSL_WORDS
+        .iter()
+        .fold(name.to_ascii_lowercase(), |name, word| {
+            name.replace(word, "_")
+        });
+    ["security", "tls", "ssl"]
+        .iter()
+        .any(|word| name.contains(word))
 }
 
 /// Strips all leading section words from a normalized name.

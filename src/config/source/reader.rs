@@ -144,11 +144,11 @@ pub(crate) fn read_variables(
 fn check_java_options(variables: &EnvVars, diagnostics: &mut Diagnostics) {
     for (variable, options) in variables.iter().filter(|(name, _)| name.contains("JAVA_")) {
         let source = SettingSource::environment(variable);
-        let names = options.split_whitespace().filter_map(|option| {
+        let properties = options.split_whitespace().filter_map(|option| {
             let property = option.trim_start_matches(['"', '\'']).strip_prefix("-D")?;
-            Some(property.split_once('=')?.0)
+            property.split_once('=')
         });
-        let unknown = names.filter_map(|name| UnknownName::new(name, &source));
+        let unknown = properties.filter_map(|(name, value)| UnknownName::new(name, value, &source));
         diagnostics.unknown.extend(unknown);
     }
 }
@@ -312,7 +312,7 @@ impl<'a> ConfigSourceReader<'a> {
         } else {
             self.diagnostics
                 .unknown
-                .extend(UnknownName::new(name, source));
+                .extend(UnknownName::new(name, text, source));
         }
     }
 

@@ -6,13 +6,12 @@
 use std::fs;
 use std::path::Path;
 
-use super::{load_values, load_yaml};
+use super::{load_values, load_yaml, other_value};
 use crate::schema::{SettingKey, table};
 use crate::source::yaml;
 use crate::*;
 use phalanx_gossip::member::Role;
 use phalanx_node::Node;
-use phalanx_trust::IdentityRuleKind;
 
 const RULES: &str = "zeebe.broker.network.security.peerIdentity.commonName";
 const BLANKS: [&str; 3] = ["", "  ", "\n"];
@@ -50,19 +49,6 @@ fn guards() -> Vec<(Role, &'static SettingKey)> {
     }
     assert!(keys.len() >= 30, "{}", keys.len());
     keys
-}
-
-fn valid_value(key: &SettingKey) -> &'static str {
-    match key.spec.kind {
-        ValueKind::Bool if key.default == "true" => "false",
-        ValueKind::Bool => "true",
-        ValueKind::Choice(words) => words.iter().rfind(|word| **word != key.default).unwrap(),
-        ValueKind::Duration { .. } => "5m",
-        ValueKind::Path => "/etc/phalanx/file",
-        ValueKind::IdentityRule(IdentityRuleKind::Ip) => "10.0.0.1",
-        ValueKind::IdentityRule(IdentityRuleKind::Uri) => "spiffe://example.org/node",
-        _ => "node.example.org",
-    }
 }
 
 fn rules(yaml: &str, variables: &[(&str, &str)]) -> Vec<String> {
@@ -124,7 +110,7 @@ fn security_setting_of_other_role_warns() {
             let (_, warnings) = load_values(other, "", &[(&key.variable, value)]).unwrap();
             warnings.contains(&format!("so this {other} ignores it"))
         };
-        assert!(warns(valid_value(key)), "{}", key.path);
+        assert!(warns(&other_value(key)), "{}", key.path);
         assert!(!warns(key.default), "{}", key.path);
     }
 }
@@ -142,7 +128,7 @@ fn tls_setting_warns_while_tls_is_off() {
             warnings.contains("has no effect because")
         };
         let needs_tls = !work_without_tls.contains(&key.spec.name);
-        assert_eq!(warns(valid_value(key)), needs_tls, "{name}");
+        assert_eq!(warns(&other_value(key)), needs_tls, "{name}");
         assert!(key.default.is_empty() || !warns(key.default), "{name}");
     }
 }
@@ -357,7 +343,7 @@ fn empty_file_cannot_clear_value_on_reload() {
 }
 
 #[tokio::test]
-async fn reload_rejects_emptied_security_setting() {
+async fn reload_rejects_lost_security_setting() {
     let directory = tempfile::tempdir().unwrap();
     let file = directory.path().join("c.yaml");
     fs::write(&file, format!("{RULES}: [a]")).unwrap();
@@ -368,12 +354,14 @@ async fn reload_rejects_emptied_security_setting() {
     let (node, _events) = Node::start_with(builder.config().unwrap(), Node::events)
         .await
         .unwrap();
-    for empty in ["['']", "''", "", "~"] {
-        fs::write(&file, format!("{RULES}: {empty}")).unwrap();
+    let emptied = ["['']", "''", "", "~"].map(|empty| format!("{RULES}: {empty}"));
+    let misplaced = format!("{RULES}: [a]").replace(".security", "");
+    for yaml in emptied.into_iter().chain([misplaced, String::new()]) {
+        fs::write(&file, &yaml).unwrap();
         let result = configuration.reload(&node, TrustOverlap::Keep).await;
         assert!(
             matches!(result, Err(ConfigReloadError::Config(_))),
-            "{empty}: {result:?}"
+            "{yaml:?} should be refused: {result:?}"
         );
         assert_eq!(
             configuration.settings().get(&table::PEER_COMMON_NAME),

@@ -1,7 +1,7 @@
 //! Checks that unknown names produce warnings, or errors if they look security-related.
 
-use super::load_values;
-use crate::schema;
+use super::{SECTIONS, load_values, other_value};
+use crate::schema::{self, SettingKey, table};
 use phalanx_gossip::member::Role;
 
 const SWITCH: &str = "ZEEBE_BROKER_NETWORK_SECURITY_ENABLED";
@@ -50,14 +50,6 @@ fn unknown_setting_warns_with_close_suggestion() {
             "zeebe.broker.network.port",
             "zeebe.broker.network.internalApi.port",
         ),
-        (
-            "zeebe.broker.cluster.udpEnabled",
-            "zeebe.broker.network.udpEnabled",
-        ),
-        (
-            "zeebe.peerIdentity.dns",
-            "zeebe.broker.network.security.peerIdentity.dns",
-        ),
         ("zeebe.gateway.cluster.prot", "zeebe.gateway.cluster.port"),
         ("management.server.prot", "management.server.port"),
     ] {
@@ -83,6 +75,12 @@ fn unused_zeebe_setting_warns_without_suggestion() {
         "zeebe.token.audience",
         "zeebe.insecure.connection",
         "spring.profiles.active",
+        "camunda.client.auth.client-id",
+        "camunda.ui.enabled",
+        "zeebe.ca.certificate.path",
+        "zeebe.gateway.longPolling.enabled",
+        "management.health.ssl.enabled",
+        "management.endpoints.web.exposure.include",
     ] {
         for outcome in outcomes(path, None) {
             let warning = outcome.unwrap();
@@ -96,6 +94,9 @@ fn unrelated_variables_are_ignored() {
     let variables = [
         ("HOME", "/"),
         ("TOKEN", "a"),
+        ("PHALANX_ADMIN_TOKEN", "a"),
+        ("PHALANX_BROKER_PORT", "tcp://10.96.0.1:26502"),
+        ("PHALANX_BROKER_SERVICE_HOST", "10.96.0.1"),
         ("SSL_CERT_FILE", "a"),
         ("ZEEBE_LOG_LEVEL", "debug"),
         ("JAVA_OPTS", "-Xmx1g -Djavax.net.ssl.trustStore=/a"),
@@ -169,6 +170,8 @@ fn possible_request_for_tls_is_rejected_until_switch_is_set() {
     for path in [
         "zeebe.security.enabled",
         "zeebe.broker.tls",
+        "zeebe.broker.network.enabled",
+        "phalanx.broker.tls",
         "zeebe.broker.useSsl",
         "zeebe.broker.network.internalSslEnabled",
         "zeebe.broker.cluster.security.enabled",
@@ -198,6 +201,7 @@ fn possible_request_for_tls_is_rejected_until_switch_is_set() {
 fn misplaced_tls_setting_is_rejected_with_suggestion() {
     let section = schema::Group::Security.prefix(Role::Broker);
     for (yaml, name) in [
+        ("tls: true", "enabled"),
         ("security: {enabled: true}", "enabled"),
         ("network.security: {enabled: true}", "enabled"),
         (
@@ -241,4 +245,109 @@ fn client_facing_gateway_security_only_warns() {
             }
         }
     }
+}
+
+/// Returns the ways in which an operator might get a key's path wrong.
+fn slips(key: &SettingKey, role: Role) -> Vec<String> {
+    let parts: Vec<_> = key.path.split('.').collect();
+    let mut slips = Vec::new();
+    for (index, part) in parts.iter().enumerate() {
+        let misspelled = format!("{part}x");
+        let mut changed = parts.clone();
+        changed[index] = &misspelled;
+        slips.push(changed.join("."));
+        // Leaving out a section puts everything in it one level too high.
+        if index > 0 && index < parts.len() - 1 {
+            changed.remove(index);
+            slips.push(changed.join("."));
+        }
+    }
+    for other in SECTIONS {
+        slips.push(
+            key.spec
+                .key(other)
+                .path
+                .replace(other.as_str(), role.as_str()),
+        );
+    }
+    slips.push(key.path.replace("zeebe", "phalanx"));
+    slips.retain(|slip| *slip != key.path);
+    slips
+}
+
+#[test]
+fn slip_in_any_protection_is_rejected() {
+    let mut checked = 0;
+    for role in SECTIONS {
+        // While the switch is unset, merely mentioning TLS would be an error.
+        let switch = (table::TLS_ENABLED.key(role).variable.as_str(), "false");
+        for key in schema::keys_of(role).filter(|key| key.guards_access()) {
+            let value = other_value(key);
+            let yaml_value = if key.spec.is_list {
+                format!("['{value}']")
+            } else {
+                value.clone()
+            };
+            for path in slips(key, role) {
+                let variable = schema::variable(&path);
+                let in_file = load_values(role, &format!("{path}: {yaml_value}"), &[switch]);
+                let in_variable = load_values(role, "", &[switch, (&variable, &value)]);
+                for (name, result) in [(&path, in_file), (&variable, in_variable)] {
+                    let error = result.expect_err(&format!("{name} should be rejected"));
+                    assert!(error.contains(name), "{name} should be named in: {error}");
+                }
+                checked += 1;
+            }
+        }
+    }
+    assert!(checked > 400, "expected more than {checked} slips");
+}
+
+#[test]
+fn misplaced_and_misspelled_protection_is_rejected() {
+    for path in [
+        "zeebe.broker.network.clientAuht",
+        "zeebe.broker.network.peerIdentiy.commonName",
+        "zeebe.broker.network.peerIdentity",
+        "zeebe.broker.network.revokedCertificatesFile",
+        "zeebe.broker.network.commandApi.clientAuth",
+        "zeebe.broker.net.security.clientAuth",
+        "zeebe.broker.data.peerIdentity.cn",
+        "zeebe.peerIdentity.dns",
+        "management.server.tls",
+    ] {
+        for outcome in outcomes(path, Some("false")) {
+            assert!(outcome.expect_err(path).contains("did you mean"), "{path}");
+        }
+    }
+}
+
+#[test]
+fn top_level_tls_request_is_rejected() {
+    for yaml in [
+        "ssl: true",
+        "useTls: true",
+        "tls.cert: a",
+        "network.mtls: on",
+    ] {
+        let error = load_values(Role::Broker, yaml, &[]).expect_err(yaml);
+        assert!(error.contains("to true or false"), "{error}");
+    }
+    load_values(Role::Broker, "database.ssl: true", &[]).unwrap();
+}
+
+#[test]
+fn misplaced_contact_token_is_rejected() {
+    let name = "ZEEBE_BROKER_INITIALCONTACTPOINTS";
+    load_values(Role::Broker, "", &[(name, "a:1")]).unwrap();
+    let error = load_values(Role::Broker, "", &[(name, "8d6bff1b2c@a:1")]).unwrap_err();
+    assert_suggests(&error, "zeebe.broker.cluster.initialContactPoints");
+}
+
+#[test]
+fn phalanx_prefix_is_diagnosed_but_not_applied() {
+    let variables = [("PHALANX_BROKER_CLUSTER_NODEID", "2")];
+    let (set, warnings) = load_values(Role::Broker, "", &variables).unwrap();
+    assert_eq!(set, [""; 0]);
+    assert_suggests(&warnings, "zeebe.broker.cluster.nodeId");
 }
