@@ -20,6 +20,7 @@ use crate::error::{ConfigField, StartError};
 #[cfg(feature = "messaging")]
 use crate::messaging::MessagingState;
 use crate::runtime::clock::NodeClock;
+use crate::runtime::listen_addr;
 use crate::runtime::traits::{NodeChange, NodeControl, NodeRuntime};
 use crate::security::rotation::CertRotation;
 #[cfg(not(feature = "messaging"))]
@@ -426,7 +427,10 @@ async fn resolve_bind(
         !addr.ip().is_loopback() && runtime.is_local_ip(addr.ip()).unwrap_or(false)
     };
     resolved
-        .map(|addrs| *addrs.iter().find(is_real).unwrap_or(&addrs[0]))
+        .map(|addrs| {
+            let real = addrs.iter().find(is_real).copied();
+            real.unwrap_or_else(|| listen_addr(&addrs))
+        })
         .map_err(|source| StartError::Resolve {
             field: ConfigField::Bind,
             host: config.bind_host.clone(),
