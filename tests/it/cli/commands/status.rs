@@ -74,6 +74,9 @@ fn status_warns_until_contact_point_responds() {
     let out = wait_for_status(&fixture, 1, &warning);
     assert!(out.contains("refused") && !out.contains("FAIL"), "{out}");
     assert_eq!(out.lines().last().unwrap().matches(';').count(), 1, "{out}");
+    broker
+        .process
+        .wait_for_stderr(&format!("keep trying contact_points=\"{contact}: "));
     let line = format!("cannot reach a contact point addr={contact} error=");
     broker.process.wait_for_stderr(&line);
     assert_eq!(ask(&fixture, 0, "ready").0, Some(0));
