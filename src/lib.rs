@@ -116,7 +116,7 @@
 #[doc(no_inline)]
 pub use bytes::Bytes;
 #[doc(inline)]
-pub use phalanx_gossip::event::Event;
+pub use phalanx_gossip::event::{DeathCause, Event};
 #[doc(inline)]
 pub use phalanx_gossip::member::{MemberId, MemberState};
 #[doc(inline)]

@@ -124,15 +124,14 @@ events! {
         /// How many members acknowledged the leave.
         acknowledged: usize,
     },
-    /// A member failed to refute a suspicion in time, or was replaced by a newer generation.
+    /// This node declared a member dead because it stopped responding, exited, was replaced or is
+    /// no longer trusted.
     #[non_exhaustive]
     MemberDied => member_died {
         /// The member's last known record.
         record: MemberRecord,
-        /// The member that declared the death. This is normally the local node, since every node
-        /// reaches its own verdict. If the member was replaced by a newer generation or is no
-        /// longer trusted, this is its own id.
-        by: MemberId,
+        /// What this node knows about the death. Every node reaches its own verdict.
+        cause: DeathCause,
     },
     /// A member's tombstone expired or was removed by an operator.
     MemberForgotten(MemberId),
@@ -193,6 +192,72 @@ events! {
     UdpUnreachable(MemberId),
 }
 
+/// Why this node declared a member dead.
+///
+/// Nodes judge by their own evidence, so they may give different causes for the same death.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[non_exhaustive]
+pub enum DeathCause {
+    /// The member failed to refute a suspicion in time. It may still be running, since a stall, a
+    /// partition and a power cut all look alike.
+    Unresponsive,
+    /// The member's host closed its connections and refuses new ones, as happens when a process
+    /// crashes or is killed. A node without a connection of its own relies on another member's
+    /// report, together with the refusal.
+    ProcessExited,
+    /// A newer generation took over the member's id after a quick restart or an address change.
+    /// [`Event::MemberJoined`] follows immediately.
+    Replaced,
+    /// This node no longer accepts the member's certificate, for the given reason.
+    Distrusted(RefusalCode),
+}
+
+impl DeathCause {
+    /// Returns the name used in logs, JSON and metrics, such as `process_exited`.
+    #[must_use]
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Unresponsive => "unresponsive",
+            Self::ProcessExited => "process_exited",
+            Self::Replaced => "replaced",
+            Self::Distrusted(_) => "distrusted",
+        }
+    }
+
+    /// Returns why the member's certificate was rejected, if that is the cause.
+    #[must_use]
+    pub const fn code(self) -> Option<RefusalCode> {
+        match self {
+            Self::Distrusted(code) => Some(code),
+            _ => None,
+        }
+    }
+
+    const fn phrase(self) -> &'static str {
+        match self {
+            Self::Unresponsive => "unresponsive",
+            Self::ProcessExited => "process exited",
+            Self::Replaced => "replaced by a newer generation",
+            Self::Distrusted(_) => "distrusted",
+        }
+    }
+}
+
+/// Formats the cause as a short phrase, such as `distrusted: CertificateRevoked`.
+impl fmt::Display for DeathCause {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.phrase())?;
+        self.code().map_or(Ok(()), |code| write!(f, ": {code}"))
+    }
+}
+
+/// Serializes as [`DeathCause::as_str`].
+impl Serialize for DeathCause {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_str(self.as_str())
+    }
+}
+
 /// How much attention an event deserves.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
@@ -222,8 +287,10 @@ pub struct EventDetails<'a> {
     pub text: String,
     /// The member the event is about.
     pub member: Option<&'a MemberId>,
-    /// The member that raised the suspicion or declared the death.
+    /// The member that raised the suspicion.
     pub by: Option<&'a MemberId>,
+    /// Why the member was declared dead.
+    pub death_cause: Option<DeathCause>,
     /// The address of the member, or of the node that refused this node.
     pub addr: Option<SocketAddr>,
     /// The peer's address, for a refused connection.
@@ -236,7 +303,7 @@ pub struct EventDetails<'a> {
     pub version: Option<u64>,
     /// The metadata keys that changed.
     pub keys: Option<&'a [String]>,
-    /// Why a join or connection was refused, or why the node stopped.
+    /// Why a join, connection or member's certificate was refused, or why the node stopped.
     pub code: Option<RefusalCode>,
     /// Why the contact point couldn't dial this node back.
     pub cause: Option<RefusalCode>,
@@ -330,12 +397,17 @@ impl Event {
                 acknowledged: Some(*acknowledged),
                 ..texts(Info, "left the cluster", "this node left the cluster")
             },
-            Self::MemberDied { record, by } => EventDetails {
-                by: Some(by),
+            Self::MemberDied { record, cause } => EventDetails {
+                death_cause: Some(*cause),
+                code: cause.code(),
                 ..texts(
                     Warning,
                     "member died",
-                    format!("member {} was declared dead by member {by}", record.id),
+                    format!(
+                        "member {} was declared dead ({})",
+                        record.id,
+                        cause.phrase()
+                    ),
                 )
                 .with_record(record)
             },

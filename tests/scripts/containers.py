@@ -129,7 +129,7 @@ def inject_faults(brokers, page):
         broker.wait_for_states({"0": "alive", "1": "alive", "2": "alive"})
     page.until("#members tr[data-member='1']", "alive")
     page.until("#verdict", "All 3 members are alive")
-    for words in ["1 was declared dead by", "2 was declared dead by", "1 joined", "2 joined"]:
+    for words in ["1 was declared dead", "2 was declared dead", "1 joined", "2 joined"]:
         page.until("#timeline", words)
     print("the partition healed and all brokers see each other again")
 

@@ -114,14 +114,7 @@ impl RunningNode {
     ) {
         use MemberState::{Alive, Dead, Left, Suspect};
         let (record, state, cause) = match event {
-            Event::MemberDied { record, by, .. } => {
-                let cause = match transcript.find(by.as_str()) {
-                    Some(by) if by == observer => ChangeCause::SuspicionExpired,
-                    _ if *by == record.id => ChangeCause::Replaced,
-                    by => ChangeCause::DeclaredDead(by),
-                };
-                (record, Dead, cause)
-            }
+            Event::MemberDied { record, cause, .. } => (record, Dead, (*cause).into()),
             Event::MemberJoined(record) => (record, Alive, ChangeCause::Joined),
             Event::MemberLeft(record) => (record, Left, ChangeCause::Left),
             Event::MemberRefuted(record) => (record, Alive, ChangeCause::Refuted),

@@ -9,7 +9,7 @@ use crate::model::fault_rule::RuleId;
 use crate::model::nodes::NodeId;
 use crate::model::traffic::PacketKind;
 use crate::model::violation::InvariantViolation;
-use phalanx_gossip::event::Event;
+use phalanx_gossip::event::{DeathCause, Event};
 use phalanx_gossip::member::{MemberState, MemberVersion};
 use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_protocol::membership::QuorumStatus;
@@ -123,8 +123,8 @@ pub enum ChangeCause {
     /// The member was accused by the given node. `None` means that the accuser is outside the
     /// simulation.
     Accused(Option<NodeId>),
-    /// Another node declared the member dead.
-    DeclaredDead(Option<NodeId>),
+    /// The observer stopped trusting the member's certificate.
+    Distrusted(RefusalCode),
     /// The member joined after being unknown, dead or departed.
     Joined,
     /// The member left the cluster.
@@ -139,6 +139,16 @@ pub enum ChangeCause {
     SuspicionExpired,
     /// The member's version, address or metadata changed.
     Updated,
+}
+
+impl From<DeathCause> for ChangeCause {
+    fn from(cause: DeathCause) -> Self {
+        match cause {
+            DeathCause::Distrusted(code) => Self::Distrusted(code),
+            DeathCause::Replaced => Self::Replaced,
+            _ => Self::SuspicionExpired,
+        }
+    }
 }
 
 /// The state of a node's process.

@@ -56,7 +56,7 @@ impl Transcript {
         let name = |node: Option<_>| node.map_or("an unknown member", |node| self.name_of(node));
         let cause = match change.cause {
             ChangeCause::Accused(by) => format!("accused by {}", name(by)),
-            ChangeCause::DeclaredDead(by) => format!("declared dead by {}", name(by)),
+            ChangeCause::Distrusted(code) => format!("distrusted: {code}"),
             ChangeCause::Joined => "joined".to_owned(),
             ChangeCause::Left => "left".to_owned(),
             ChangeCause::ProbeFailed => "probe failed".to_owned(),

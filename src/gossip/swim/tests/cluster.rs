@@ -344,9 +344,9 @@ impl SwimCluster {
                     };
                     self.schedule(delay, NetworkEvent::Port { from, check, state });
                 }
-                SwimAction::Event(event)
-                | SwimAction::MetadataUpdated(event)
-                | SwimAction::ProcessEnded(event) => self.record_event(from, event),
+                SwimAction::Event(event) | SwimAction::MetadataUpdated(event) => {
+                    self.record_event(from, event)
+                }
                 SwimAction::FallbackProbe { to, probe, .. } => {
                     let to = index(&to);
                     let (delay, arrival) = if self.can_dial(from, to) {

@@ -15,6 +15,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::*;
+use crate::event::DeathCause;
 use crate::member::{
     Incarnation, Lifecycle, MemberId, MemberState, MemberVersion, MetadataVersion, ProtocolRange,
     Role,

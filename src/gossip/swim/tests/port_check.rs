@@ -62,7 +62,15 @@ fn closed_connection_and_refused_port_prove_death() {
     assert_eq!(pings.count(), 3);
     let actions = run_until(&mut swim, START + 3 * PROBE_TIMEOUT);
     assert_eq!(state(&swim, "a"), Some(MemberState::Dead));
-    let ended = |action: &SwimAction| matches!(action, SwimAction::ProcessEnded(_));
+    let ended = |action: &SwimAction| {
+        matches!(
+            action,
+            SwimAction::Event(Event::MemberDied {
+                cause: DeathCause::ProcessExited,
+                ..
+            })
+        )
+    };
     assert!(actions.iter().any(ended), "{actions:?}");
 }
 

@@ -119,7 +119,7 @@ fn new_generation_emits_died_then_joined() {
     gossip(&mut swim, encode_record(&newer, &[]));
     let died = Event::MemberDied {
         record: record("a", 1, 1),
-        by: id("a"),
+        cause: DeathCause::Replaced,
     };
     assert_eq!(events(&mut swim), [died, Event::MemberJoined(newer)]);
 }

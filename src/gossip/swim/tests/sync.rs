@@ -4,6 +4,7 @@ use super::*;
 use crate::swim::extensions::tombstone_probe::TOMBSTONE_PROBES_MAX;
 use crate::wire::frame::{SyncPageEntry, WireAccusationKind};
 use crate::wire::hash::id_hash;
+use crate::wire::refusal::RefusalCode;
 
 fn entry(record: &MemberRecord, kind: Option<WireAccusationKind>) -> SyncPageEntry {
     SyncPageEntry {
@@ -156,7 +157,7 @@ fn sync_ignores_tombstones_of_unknown_members() {
 #[test]
 fn distrusted_member_is_revived_only_by_higher_incarnation() {
     let mut a = named("a", &[record("c", 1, 0)]);
-    a.distrust(START, "c");
+    a.distrust(START, "c", RefusalCode::CertificateRevoked);
     for (incarnation, expected) in [(0, MemberState::Dead), (1, MemberState::Alive)] {
         let page = entry(&record("c", 1, incarnation), None);
         a.merge(START, &id("c"), &page).unwrap();

@@ -275,6 +275,7 @@ impl NodeLog {
             incarnation = details.incarnation.map(Incarnation::get),
             version = details.version,
             by = details.by.map(display),
+            death_cause = details.death_cause.map(|cause| display(cause.as_str())),
             code = details.code.map(display),
             cause = details.cause.map(display),
             after = details.after.map(tracing::field::debug),

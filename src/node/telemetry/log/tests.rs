@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::telemetry::log_limiter::{LINES_MAX, WINDOW};
+use phalanx_gossip::event::DeathCause;
 use phalanx_gossip::member::{Lifecycle, MemberRecord, MetadataVersion, ProtocolRange, Role};
 
 /// Returns one of each event that an unstable member can cause.
@@ -22,9 +23,9 @@ fn member_events(id: &str) -> [Event; 6] {
     [
         Event::UdpUnreachable(record.id.clone()),
         Event::UdpReachable(record.id.clone()),
-        Event::member_suspected(record.clone(), by.clone()),
+        Event::member_suspected(record.clone(), by),
         Event::MemberRefuted(record.clone()),
-        Event::member_died(record.clone(), by),
+        Event::member_died(record.clone(), DeathCause::Unresponsive),
         Event::MemberJoined(record),
     ]
 }

@@ -17,10 +17,9 @@ use crate::{
     Network, NetworkOptions, NodeId, ObservedChange, PacketKind, Probability, RecoveryOptions,
     plain_options,
 };
+use phalanx_gossip::event::DeathCause;
 use phalanx_gossip::fault_injection::FaultSwitch;
-use phalanx_gossip::member::{
-    Generation, Incarnation, Lifecycle, MemberId, MemberRecord, MemberState,
-};
+use phalanx_gossip::member::{Generation, Incarnation, Lifecycle, MemberRecord, MemberState};
 use phalanx_gossip::swim::DATAGRAM_LEN_MIN;
 use phalanx_gossip::wire::datagram::{DatagramHeader, encode_header};
 use phalanx_gossip::wire::frame::{FRAME_HEADER_LEN, Frame, FrameHeader};
@@ -549,9 +548,10 @@ fn kill_on_remote_suspicion(
     output: MembershipOutput,
 ) -> Option<MembershipOutput> {
     let own = world.hosts[node].id();
-    match &output {
-        MembershipOutput::Event(Event::MemberSuspected { by, .. }) if by != own => {
-            declare_dead_too(world, node, output, None)
+    match output {
+        MembershipOutput::Event(Event::MemberSuspected { record, by, .. }) if by != *own => {
+            let died = Event::member_died(record, DeathCause::Unresponsive);
+            Some(MembershipOutput::Event(died))
         }
         _ => Some(output),
     }
@@ -562,22 +562,10 @@ fn declare_suspects_dead(
     node: NodeId,
     output: MembershipOutput,
 ) -> Option<MembershipOutput> {
-    let own = world.hosts[node].id().clone();
-    declare_dead_too(world, node, output, Some(own))
-}
-
-/// Follows each suspicion with a death. The death is attributed to `killer` if given, and otherwise
-/// to the accuser.
-fn declare_dead_too(
-    world: &mut SimWorld,
-    node: NodeId,
-    output: MembershipOutput,
-    killer: Option<MemberId>,
-) -> Option<MembershipOutput> {
     let MembershipOutput::Event(Event::MemberSuspected { record, by, .. }) = output else {
         return Some(output);
     };
-    let died = Event::member_died(record.clone(), killer.unwrap_or_else(|| by.clone()));
+    let died = Event::member_died(record.clone(), DeathCause::Unresponsive);
     let suspected = Event::member_suspected(record, by);
     world.handle_output(node, MembershipOutput::Event(suspected));
     Some(MembershipOutput::Event(died))
@@ -661,10 +649,10 @@ fn report_dead_as_alive(
     node: NodeId,
     output: MembershipOutput,
 ) -> Option<MembershipOutput> {
-    let MembershipOutput::Event(Event::MemberDied { record, by, .. }) = output else {
+    let MembershipOutput::Event(Event::MemberDied { record, cause, .. }) = output else {
         return Some(output);
     };
-    let died = Event::member_died(record.clone(), by);
+    let died = Event::member_died(record.clone(), cause);
     world.handle_output(node, MembershipOutput::Event(died));
     Some(MembershipOutput::Event(Event::MemberJoined(record)))
 }

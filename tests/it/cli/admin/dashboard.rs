@@ -141,7 +141,7 @@ fn assert_death_is_shown(page: &BrowserPage, brokers: &mut [BrokerProcess]) {
     );
     page.wait_for(
         "#timeline li[data-kind='MemberDied']",
-        "2 was declared dead by ",
+        "2 was declared dead (",
     );
     wait_for_cells(page, "holds-dead", &["0 sees 2 as dead"]);
     wait_for_cells(page, "verifies", &["1 reaches and trusts 0"]);

@@ -166,7 +166,7 @@ fn connection_flood_does_not_evict_death_event() {
     let admin = format!("http://127.0.0.1:{}", fixture.admin_port(0));
     let output = phalanx(&[]).args(["events", "--admin", &admin]).output();
     let stdout = String::from_utf8(output.unwrap().stdout).unwrap();
-    assert!(stdout.contains("1 was declared dead by"), "{stdout}");
+    assert!(stdout.contains("1 was declared dead"), "{stdout}");
     assert!(stdout.contains("ProtocolViolation"), "{stdout}");
 }
 
