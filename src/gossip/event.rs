@@ -166,6 +166,30 @@ events! {
         /// member restarted, this lists all of its old and new keys.
         keys: Vec<String>,
     },
+    /// This node stalled for so long that other members may have declared it dead and taken over
+    /// its work.
+    #[non_exhaustive]
+    Paused => paused {
+        /// How late the node woke up. The stall may have begun slightly earlier, while the node was
+        /// idle.
+        duration: Duration,
+    },
+    /// This node can reach a majority of the voters, either for the first time or again.
+    #[non_exhaustive]
+    QuorumGained => quorum_gained {
+        /// How many voters are responding, including this node if it is one.
+        responding: usize,
+        /// The total number of voters.
+        voters: usize,
+    },
+    /// This node can no longer reach a majority of the voters.
+    #[non_exhaustive]
+    QuorumLost => quorum_lost {
+        /// How many voters are responding, including this node if it is one.
+        responding: usize,
+        /// The total number of voters.
+        voters: usize,
+    },
     /// This node joined its cluster or found itself alone.
     Ready,
     /// This node or a peer refused a connection. Limited to ten events per code per minute, though
@@ -316,6 +340,13 @@ pub struct EventDetails<'a> {
     pub by_us: Option<bool>,
     /// The id under which both nodes logged the connection.
     pub correlation: Option<CorrelationId>,
+    /// How long this node was paused.
+    #[serde(with = "humantime_serde")]
+    pub duration: Option<Duration>,
+    /// How many voters are responding.
+    pub responding: Option<usize>,
+    /// The total number of voters.
+    pub voters: Option<usize>,
     /// How many members acknowledged the leave.
     pub acknowledged: Option<usize>,
     /// The cluster that absorbed another in a merge, or that took over a member's address.
@@ -456,6 +487,35 @@ impl Event {
                     format!("member {id} updated its metadata to version {version}"),
                 )
                 .with_member(id)
+            },
+            Self::Paused { duration } => EventDetails {
+                duration: Some(*duration),
+                ..texts(
+                    Warning,
+                    "this node was paused and may have been declared dead",
+                    format!(
+                        "this node was paused for {:.1} s and may have been declared dead",
+                        duration.as_secs_f64()
+                    ),
+                )
+            },
+            Self::QuorumGained { responding, voters } => EventDetails {
+                responding: Some(*responding),
+                voters: Some(*voters),
+                ..texts(
+                    Info,
+                    "gained quorum",
+                    format!("this node gained quorum: {responding} of {voters} voters responding"),
+                )
+            },
+            Self::QuorumLost { responding, voters } => EventDetails {
+                responding: Some(*responding),
+                voters: Some(*voters),
+                ..texts(
+                    Warning,
+                    "lost quorum",
+                    format!("this node lost quorum: {responding} of {voters} voters responding"),
+                )
             },
             Self::Ready => texts(Info, "ready", "this node is ready"),
             Self::Refused(refusal) => {

@@ -1,4 +1,4 @@
-//! Publishes the quorum status to a node's handles and logs when it changes.
+//! Publishes the quorum status to a node's handles and reports when it changes.
 
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -11,7 +11,7 @@ use crate::runtime::clock::NodeClock;
 use crate::runtime::traits::NodeChange;
 use crate::telemetry::log_limiter::LogLimiter;
 use phalanx_gossip::member::MemberId;
-use phalanx_protocol::membership::{Membership, QuorumStatus, QuorumTracker};
+use phalanx_protocol::membership::{Event, Membership, QuorumStatus, QuorumTracker};
 use phalanx_time::Timestamp;
 
 /// How often to warn about members with a different voter list.
@@ -44,9 +44,9 @@ impl QuorumPublisher {
         self.latest.send_replace(QuorumStatus::Minority);
     }
 
-    /// Returns whether `status` is worth logging. A node that has never had quorum is just waiting
+    /// Returns whether `status` is worth an event. A node that has never had quorum is just waiting
     /// for its peers to start, which doesn't deserve a warning.
-    fn should_log(&self, status: QuorumStatus) -> bool {
+    fn should_report(&self, status: QuorumStatus) -> bool {
         match status {
             QuorumStatus::Majority => !self.has_majority.swap(true, Ordering::Relaxed),
             QuorumStatus::Minority => self.has_majority.swap(false, Ordering::Relaxed),
@@ -87,8 +87,9 @@ impl QuorumPublisher {
         self.latest.subscribe()
     }
 
-    /// Recomputes the status and notifies readers if it changed.
-    pub(crate) fn update_from(&self, core: &Membership, clock: &NodeClock) {
+    /// Recomputes the status and notifies readers if it changed. Returns the event to publish if
+    /// quorum was gained or lost.
+    pub(crate) fn update_from(&self, core: &Membership, clock: &NodeClock) -> Option<Event> {
         let now = clock.now();
         let voters = core.quorum();
         self.warn_of_mismatch(voters, now);
@@ -97,15 +98,14 @@ impl QuorumPublisher {
         if self.latest.send_if_modified(replace) {
             clock.runtime.observe(NodeChange::Quorum(status));
         }
-        if !self.should_log(status) {
-            return;
+        if !self.should_report(status) {
+            return None;
         }
-        if let Some(count) = voters.count(now) {
-            match status {
-                QuorumStatus::Minority => tracing::warn!("this node is {count}"),
-                _ => tracing::info!("this node is {count}"),
-            }
-        }
+        let count = voters.count(now)?;
+        Some(match status {
+            QuorumStatus::Minority => Event::quorum_lost(count.responding, count.voters),
+            _ => Event::quorum_gained(count.responding, count.voters),
+        })
     }
 }
 
@@ -115,7 +115,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn quorum_is_logged_when_gained_or_lost() {
+    fn quorum_is_reported_when_gained_or_lost() {
         let publisher = QuorumPublisher::default();
         for (status, expected) in [
             (Unknown, false),
@@ -129,7 +129,7 @@ mod tests {
             (Minority, false),
             (Majority, true),
         ] {
-            assert_eq!(publisher.should_log(status), expected, "{status}");
+            assert_eq!(publisher.should_report(status), expected, "{status}");
         }
     }
 }

@@ -123,6 +123,8 @@ impl RunningNode {
                 (record, Suspect, ChangeCause::Accused(by))
             }
             Event::MemberUpdated(record) => (record, Alive, ChangeCause::Updated),
+            // The transcript has its own entry for the quorum status.
+            Event::QuorumGained { .. } => return,
             // Warnings and errors already reach the transcript through the node's log.
             _ if event.details().severity == Severity::Info => {
                 return transcript.record_event(at, observer, event, None);

@@ -1,12 +1,13 @@
-//! Tests that rate-limiting the log lines about a flapping member doesn't drop any of its events.
+//! Tests the events that a node reports about deaths, pauses and quorum.
 
 use std::fs;
 use std::time::Duration;
 
 use phalanx::options::SwimConfig;
-use phalanx::simulation::for_each_seed;
-use phalanx::{Event, StreamItem};
-use tokio::time::timeout;
+use phalanx::simulation::{Testbed, for_each_seed};
+use phalanx::{DeathCause, Event, EventStream, Node, StreamItem};
+use phalanx_test_support::seeds;
+use tokio::time::{sleep, timeout};
 
 #[test]
 fn log_rate_limit_drops_no_member_events() {
@@ -48,4 +49,118 @@ fn log_rate_limit_drops_no_member_events() {
         let is_match = |line: &&str| line.contains(message) && line.contains("member=2");
         assert_eq!(log.lines().filter(is_match).count(), 10, "{log}");
     }
+}
+
+/// Long enough to detect a failure or recover from one.
+const SETTLE: Duration = Duration::from_secs(20);
+
+/// Starts one of three voters in a process of its own.
+async fn start(network: &Testbed, id: &str) -> Node {
+    let node = network.node(id).voters(["1", "2", "3"]);
+    network.spawn(id, node.start()).await.unwrap().unwrap()
+}
+
+async fn start_three(network: &Testbed) -> [Node; 3] {
+    let nodes = [
+        start(network, "1").await,
+        start(network, "2").await,
+        start(network, "3").await,
+    ];
+    sleep(SETTLE).await;
+    nodes
+}
+
+/// Returns what `select` picks from the events published so far.
+async fn drain<T>(events: &mut EventStream, select: fn(Event) -> Option<T>) -> Vec<T> {
+    let mut selected = Vec::new();
+    while let Ok(Some(item)) = timeout(Duration::from_millis(1), events.next()).await {
+        if let StreamItem::Event(event) = item {
+            selected.extend(select(event));
+        }
+    }
+    selected
+}
+
+fn death_cause(event: Event) -> Option<DeathCause> {
+    match event {
+        Event::MemberDied { cause, .. } => Some(cause),
+        _ => None,
+    }
+}
+
+#[test]
+fn death_cause_follows_the_evidence() {
+    use DeathCause::{ProcessExited, Replaced, Unresponsive};
+    for_each_seed(seeds([1]), async |network| {
+        let [one, _two, _three] = start_three(&network).await;
+        let mut events = one.events();
+        let mut causes = async || {
+            sleep(SETTLE).await;
+            (
+                drain(&mut events, death_cause).await,
+                one.members()[2].death_cause(),
+            )
+        };
+
+        network.pause("3");
+        assert_eq!(causes().await, (vec![Unresponsive], Some(Unresponsive)));
+        network.resume("3");
+        assert_eq!(causes().await, (vec![], None));
+        network.crash("3");
+        let _three = start(&network, "3").await;
+        assert_eq!(causes().await, (vec![Replaced], None));
+        network.crash("3");
+        assert_eq!(causes().await, (vec![ProcessExited], Some(ProcessExited)));
+        Ok(())
+    });
+}
+
+#[test]
+fn pause_is_reported_whenever_it_was_fatal() {
+    for_each_seed(seeds([1]), async |network| {
+        let [one, _two, three] = start_three(&network).await;
+        let (mut observed, mut own) = (one.events(), three.events());
+        let mut deaths = 0;
+        for pause in (2_000..8_000).step_by(400).map(Duration::from_millis) {
+            network.pause("3");
+            sleep(pause).await;
+            network.resume("3");
+            sleep(SETTLE).await;
+            let reported = drain(&mut own, |event| match event {
+                Event::Paused { duration, .. } => Some(duration),
+                _ => None,
+            })
+            .await;
+            if !drain(&mut observed, death_cause).await.is_empty() {
+                deaths += 1;
+                assert!(
+                    matches!(reported[..], [it] if it.abs_diff(pause) < Duration::from_secs(1)),
+                    "a pause of {pause:?} should be reported once, got {reported:?}"
+                );
+            } else if pause < Duration::from_secs(3) {
+                assert!(
+                    reported.is_empty(),
+                    "a harmless pause should not be reported"
+                );
+            }
+        }
+        assert!(deaths > 0, "the longer pauses should be fatal");
+        Ok(())
+    });
+}
+
+#[test]
+fn quorum_changes_are_events() {
+    for_each_seed(seeds([1]), async |network| {
+        let [one, _two, _three] = start_three(&network).await;
+        let mut events = one.events();
+        let partition = network.partition(&[&["1"], &["2", "3"]]);
+        sleep(SETTLE).await;
+        network.remove_rule(partition);
+        sleep(SETTLE).await;
+        let mut names = drain(&mut events, |event| Some(event.name())).await;
+        names.retain(|name| name.starts_with("Quorum"));
+        assert_eq!(names, ["QuorumLost", "QuorumGained"]);
+        Ok(())
+    });
 }
