@@ -3,15 +3,17 @@
 use std::fmt;
 use std::time::{Duration, UNIX_EPOCH};
 
+use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
+
 use super::Timestamp;
 
 /// 9999-12-31T23:59:59Z, the latest time that RFC 3339 can represent.
 const SECS_MAX: u64 = 253_402_300_799;
 
-/// Displays a timestamp as an RFC 3339 date and time in UTC, to the second.
+/// Displays and serializes a timestamp as an RFC 3339 date and time in UTC, to the second.
 ///
 /// Times beyond the year 9999 are clamped to the last second of that year.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct UtcDateTime(pub Timestamp);
 
 impl UtcDateTime {
@@ -33,6 +35,22 @@ impl fmt::Display for UtcDateTime {
         // would make `to_string` panic.
         let time = UNIX_EPOCH + Duration::from_secs(self.0.as_secs().min(SECS_MAX));
         write!(f, "{}", humantime::format_rfc3339_seconds(time))
+    }
+}
+
+impl Serialize for UtcDateTime {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_str(self)
+    }
+}
+
+impl<'de> Deserialize<'de> for UtcDateTime {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let text = String::deserialize(deserializer)?;
+        Self::parse(&text).map(Self).ok_or_else(|| {
+            let expected = "a time such as 2026-12-31T23:59:59Z";
+            de::Error::invalid_value(de::Unexpected::Str(&text), &expected)
+        })
     }
 }
 

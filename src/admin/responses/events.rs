@@ -46,7 +46,8 @@ pub struct EventView {
     /// The event id: the node's generation at startup and a sequence number, joined by a dash.
     pub id: String,
     /// When the event occurred, in UTC (RFC 3339).
-    pub at: String,
+    #[cfg_attr(test, schemars(with = "String"))]
+    pub at: UtcDateTime,
     /// The event's name, such as `MemberJoined`.
     pub kind: String,
     /// A human-readable description.
@@ -94,7 +95,7 @@ impl EventView {
         };
         Self {
             id,
-            at: UtcDateTime(at).to_string(),
+            at: UtcDateTime(at),
             kind: event.name().to_owned(),
             text,
             member: details.member.map(ToString::to_string),

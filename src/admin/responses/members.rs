@@ -30,7 +30,8 @@ pub struct MemberView {
     #[cfg_attr(test, schemars(with = "String"))]
     pub state: MemberState,
     /// When the member entered this state, in UTC (RFC 3339).
-    pub since: String,
+    #[cfg_attr(test, schemars(with = "String"))]
+    pub since: UtcDateTime,
     /// The member's advertised address, as `host:port`.
     #[cfg_attr(test, schemars(with = "String"))]
     pub address: SocketAddr,
@@ -80,7 +81,8 @@ pub struct ClusterView {
     /// The cluster's origin id (8 hex digits), or null if the node has never seen another member.
     pub origin: Option<String>,
     /// When the cluster formed according to its first contact point's clock, in UTC (RFC 3339).
-    pub formed: Option<String>,
+    #[cfg_attr(test, schemars(with = "Option<String>"))]
+    pub formed: Option<UtcDateTime>,
 }
 
 /// The cluster's connections and suspicions as seen by the responding node.
@@ -191,7 +193,7 @@ impl MemberView {
             is_self,
             role: record.role,
             state: member.state(),
-            since: UtcDateTime(since).to_string(),
+            since: UtcDateTime(since),
             address: record.addr,
             generation: record.generation.get(),
             incarnation: record.incarnation.get(),
@@ -252,7 +254,7 @@ impl From<ClusterInfo> for ClusterView {
         Self {
             name,
             origin: origin.map(|origin| origin.to_string()),
-            formed: origin.map(|origin| UtcDateTime(origin.formed_at()).to_string()),
+            formed: origin.map(|origin| UtcDateTime(origin.formed_at())),
         }
     }
 }
@@ -263,7 +265,7 @@ impl fmt::Display for ClusterView {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match (&self.origin, &self.formed) {
             (Some(origin), Some(formed)) => {
-                let formed = formed.replace('T', " ");
+                let formed = formed.to_string().replace('T', " ");
                 write!(f, "{}, formed {formed} (origin id {origin})", self.name)
             }
             _ => write!(f, "{}, not formed yet (no other members seen)", self.name),

@@ -25,7 +25,8 @@ pub struct RefusalView {
     #[cfg_attr(test, schemars(with = "String"))]
     pub last_peer: SocketAddr,
     /// When the most recent refusal occurred, in UTC (RFC 3339).
-    pub last_at: String,
+    #[cfg_attr(test, schemars(with = "String"))]
+    pub last_at: UtcDateTime,
     /// The most recent refusal's correlation id (8 hex digits), which appears in both nodes' logs
     /// and events.
     pub last_correlation: Option<String>,
@@ -53,7 +54,7 @@ impl RefusalView {
             remedy: refusal.code.help().remedy.to_owned(),
             count: refusal.count,
             last_peer: refusal.last_peer,
-            last_at: UtcDateTime(refusal.last_at).to_string(),
+            last_at: UtcDateTime(refusal.last_at),
             last_correlation: refusal.last_correlation.map(|id| id.to_string()),
         }
     }

@@ -243,7 +243,7 @@ fn table(topology: &TopologyView, metadata: &MetadataByMember) -> String {
             member.id.clone(),
             member.role.to_string(),
             member.state.to_string(),
-            member.since.clone(),
+            member.since.to_string(),
             member.address.to_string(),
             link.and_then(round_trip).unwrap_or_else(|| "-".to_owned()),
             link.and_then(loss).unwrap_or_else(|| "-".to_owned()),
@@ -324,7 +324,8 @@ mod tests {
         let table = |protocols: [u8; 2]| {
             let member = |protocol| {
                 json!({
-                    "id": "a", "self": false, "role": "broker", "state": "alive", "since": "now",
+                    "id": "a", "self": false, "role": "broker", "state": "alive",
+                    "since": "2026-01-01T00:00:00Z",
                     "address": "10.0.0.1:1", "generation": 1, "incarnation": 0,
                     "protocol": protocol, "udp": true, "udp_unreachable": false,
                 })

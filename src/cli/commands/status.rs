@@ -176,9 +176,7 @@ fn certificate(certificates: Option<&CertificatesView>) -> StatusCheck {
             ..
         }) => {
             let text = format!("{subject}, expires {not_after}, days left: {days_left}");
-            let renew_by = members
-                .first()
-                .and_then(|own| UtcDateTime::parse(&own.renew_by));
+            let renew_by = members.first().map(|own| own.renew_by.0);
             match renew_by.filter(|at| *at <= wall_clock()) {
                 Some(at) => (
                     false,

@@ -50,7 +50,7 @@ fn inject(value: &mut Value) {
         Value::Array(elements) => elements.iter_mut().for_each(inject),
         Value::Object(entries) => {
             for (key, value) in entries {
-                if ["id", "at", "member", "name", "observer", "text"].contains(&key.as_str()) {
+                if ["id", "member", "name", "observer", "text"].contains(&key.as_str()) {
                     *value = json!(PAYLOAD);
                 }
                 inject(value);
