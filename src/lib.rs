@@ -116,7 +116,7 @@
 #[doc(no_inline)]
 pub use bytes::Bytes;
 #[doc(inline)]
-pub use phalanx_gossip::event::{DeathCause, Event};
+pub use phalanx_gossip::event::Event;
 #[doc(inline)]
 pub use phalanx_gossip::member::{MemberId, MemberState};
 #[doc(inline)]
@@ -193,6 +193,8 @@ pub mod errors {
 
 /// Types that describe members and connections, and receivers for following cluster changes.
 pub mod members {
+    #[doc(inline)]
+    pub use phalanx_gossip::event::DeathCause;
     #[doc(inline)]
     pub use phalanx_gossip::member::{Generation, MemberRecord, Metadata, Role};
     #[doc(inline)]

@@ -3,9 +3,10 @@
 use std::fs;
 use std::time::Duration;
 
+use phalanx::members::DeathCause;
 use phalanx::options::SwimConfig;
 use phalanx::simulation::{Testbed, for_each_seed};
-use phalanx::{DeathCause, Event, EventStream, Node, StreamItem};
+use phalanx::{Event, EventStream, Node, StreamItem};
 use phalanx_test_support::seeds;
 use tokio::time::{sleep, timeout};
 
