@@ -35,7 +35,7 @@ pub struct RefusalStats {
 /// A node joins through several contact points concurrently, so it can become a member, leave and
 /// exit while one of them is still dialing it back. The failed dial-back says nothing about the
 /// node's address, and is reported as [`RefusalCode::Leaving`].
-pub(in crate::membership) fn reported_code(
+pub(super) fn reported_code(
     context: &MembershipContext,
     joiner: &MemberRecord,
     code: RefusalCode,
@@ -65,33 +65,32 @@ const fn is_routine(code: RefusalCode) -> bool {
 }
 
 #[derive(Debug, Default)]
-pub(in crate::membership) struct RefusalCounters(BTreeMap<RefusalCode, RefusalStats>);
+pub(super) struct RefusalCounters(BTreeMap<RefusalCode, RefusalStats>);
 
 impl RefusalCounters {
-    /// Counts a refusal and, unless it's routine, emits an event wrapped by `to_output`.
-    pub(in crate::membership) fn record(
-        &mut self,
-        context: &mut MembershipContext,
-        refusal: Refusal,
-        to_output: Option<fn(Event) -> MembershipOutput>,
-    ) {
-        let code = refusal.code;
-        let earlier = self.0.get(&code).map_or(0, |stats| stats.count);
-        let stats = RefusalStats {
-            code,
-            count: earlier.saturating_add(1),
-            last_peer: refusal.peer,
-            last_at: context.now,
-            last_correlation: refusal.correlation,
-        };
-        self.0.insert(code, stats);
-        if let Some(to_output) = to_output.filter(|_| !is_routine(code)) {
-            context.emit(to_output(Event::Refused(refusal)));
-        }
-    }
-
     /// Returns an entry for each code seen so far, sorted by code.
-    pub(in crate::membership) fn list(&self) -> Vec<RefusalStats> {
+    pub(super) fn list(&self) -> Vec<RefusalStats> {
         self.0.values().copied().collect()
+    }
+}
+
+/// Counts a refusal and, unless it's routine, emits an event wrapped by `to_output`.
+pub(super) fn record(
+    context: &mut MembershipContext,
+    refusal: Refusal,
+    to_output: Option<fn(Event) -> MembershipOutput>,
+) {
+    let code = refusal.code;
+    let earlier = context.refusals.0.get(&code).map_or(0, |stats| stats.count);
+    let stats = RefusalStats {
+        code,
+        count: earlier.saturating_add(1),
+        last_peer: refusal.peer,
+        last_at: context.now,
+        last_correlation: refusal.correlation,
+    };
+    context.refusals.0.insert(code, stats);
+    if let Some(to_output) = to_output.filter(|_| !is_routine(code)) {
+        context.emit(to_output(Event::Refused(refusal)));
     }
 }

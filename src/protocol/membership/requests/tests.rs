@@ -6,17 +6,20 @@ use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};
 use rand_pcg::Pcg64;
 
-use super::requests::PARTS_MAX;
+use super::table::PARTS_MAX;
 use super::*;
 use crate::membership::links::{
-    LINKS_MAX, LIVENESS_PING, QUEUED_BODIES_MAX, Received, RoundTrips, STALL_TIMEOUT,
+    LINKS_MAX, LIVENESS_PING, LinkClosure, LinkTable, QUEUED_BODIES_MAX, Received, RoundTrips,
+    STALL_TIMEOUT,
 };
 use crate::membership::tests::Part;
 use crate::membership::tests::{NOW, add_member, node, record};
 use crate::membership::{Membership, MembershipOutput};
-use phalanx_gossip::member::Generation;
+use phalanx_gossip::member::{Generation, MemberId};
 use phalanx_gossip::swim::DisconnectKind;
+use phalanx_gossip::wire::frame::Request;
 use phalanx_test_support::seeds;
+use phalanx_time::Timestamp;
 
 const GENERATION: Generation = Generation::new(1);
 const OWNER: RequestOwner = RequestOwner::Metadata;
@@ -39,11 +42,9 @@ enum Notice {
     Part,
 }
 
-/// A node's [`Peers`], with one known member called `a`. The test acts as both that member and the
-/// network.
+/// A node with one known member called `a`. The test acts as both that member and the network.
 struct Fixture {
     node: Membership,
-    peers: Peers,
     /// Sent frames that the test hasn't taken yet.
     sent: Vec<(LinkId, Frame)>,
     /// Every dial so far, with its start time in milliseconds.
@@ -58,7 +59,6 @@ impl Fixture {
     fn new(links: &[LinkId]) -> Self {
         let mut fixture = Self {
             node: node(None),
-            peers: Peers::default(),
             sent: Vec::new(),
             dials: Vec::new(),
             notices: Vec::new(),
@@ -69,7 +69,7 @@ impl Fixture {
         for link in links {
             let opened_at = NOW - Duration::from_millis(1);
             fixture
-                .peers
+                .node
                 .links
                 .open_member(opened_at, *link, &id("a"), GENERATION);
         }
@@ -77,17 +77,22 @@ impl Fixture {
     }
 
     /// Applies an input and collects its effects.
-    fn input<T>(&mut self, input: impl FnOnce(&mut Peers, &mut MembershipContext) -> T) -> T {
-        let context = &mut self.node.context;
-        let result = input(&mut self.peers, context);
-        while let Some(closed) = self.peers.links.next_closed() {
-            self.peers.handle_closed(context, &closed);
+    fn input<T>(&mut self, input: impl FnOnce(&mut Membership) -> T) -> T {
+        let result = input(&mut self.node);
+        let Membership {
+            context,
+            links,
+            requests,
+            ..
+        } = &mut self.node;
+        while let Some(closed) = links.next_closed() {
+            requests.handle_closed(context, links, &closed);
             self.lost.extend(closed.loss);
         }
-        while let Some(event) = self.peers.poll() {
+        while let Some(event) = requests.poll() {
             match event {
-                PeerEvent::Delayed(request) => self.notices.push((request.id, Notice::Delayed)),
-                PeerEvent::Failed(request, code) => {
+                RequestEvent::Delayed(request) => self.notices.push((request.id, Notice::Delayed)),
+                RequestEvent::Failed(request, code) => {
                     self.notices.push((request.id, Notice::Failed(code)));
                 }
             }
@@ -107,8 +112,16 @@ impl Fixture {
     /// Requests metadata from a member with a 15 s deadline. Request ids start at 1.
     fn request(&mut self, peer: &str) -> RequestId {
         let body = Request::WantMetadata(Vec::new());
-        self.input(|peers, context| {
-            peers.request(context, &id(peer), OWNER, body, context.deadline())
+        self.input(|node| {
+            let deadline = node.context.deadline();
+            node.requests.start(
+                &mut node.context,
+                &mut node.links,
+                &id(peer),
+                OWNER,
+                body,
+                deadline,
+            )
         })
     }
 
@@ -120,13 +133,14 @@ impl Fixture {
         part: Part,
     ) -> Result<(), ProtocolViolation> {
         let last = part == Part::Last;
-        let request = self.input(|peers, context| {
+        let request = self.input(|node| {
             let received = match reply {
                 Reply::Ack { .. } => Received::Ack,
                 _ => Received::Other,
             };
-            peers.links.record_received(context, link, received);
-            peers.requests.receive(context, link, id, reply, last)
+            node.links
+                .record_received(&mut node.context, link, received);
+            node.requests.receive(&node.context, link, id, reply, last)
         })?;
         let notice = if last { Notice::Done } else { Notice::Part };
         self.notices
@@ -145,35 +159,45 @@ impl Fixture {
     }
 
     fn open(&mut self, link: LinkId) {
-        let peer = PeerInfo {
-            addr: record("a", 2, 1).addr,
-            id: id("a"),
-            generation: GENERATION,
-            identity: None,
-            leaf: None,
-            origin: None,
-        };
-        let link = self.peers.links.assume_authenticated(link);
-        self.input(|peers, context| peers.handle_opened(context, link, &peer));
+        let link = self
+            .node
+            .links
+            .assume_authenticated(link, &id("a"), GENERATION);
+        self.input(|node| node.open_member_link(&link));
+    }
+
+    fn next_timeout(&self) -> Option<Timestamp> {
+        let silence = self.node.links.next_liveness_timeout();
+        silence
+            .into_iter()
+            .chain(self.node.requests.next_timeout())
+            .min()
     }
 
     fn lose(&mut self, link: LinkId) {
         let end = LinkClosure::Lost(RefusalCode::Unreachable, DisconnectKind::Lost);
-        self.input(|peers, context| peers.links.close(context, link, end));
+        self.input(|node| node.links.close(&mut node.context, link, end));
     }
 
     /// Fails the n-th dial, returning whether the failure counted.
     fn fail_dial(&mut self, n: usize, code: RefusalCode) -> bool {
         let (_, link) = self.dials[n];
-        self.input(|peers, _| peers.handle_dial_failed(link, &id("a"), code))
+        self.input(|node| {
+            node.requests
+                .handle_dial_failed(&mut node.links, link, &id("a"), code)
+        })
     }
 
     fn advance(&mut self, millis: u64) {
         let end = self.node.context.now + Duration::from_millis(millis);
-        while let Some(at) = self.peers.next_timeout().filter(|at| *at <= end) {
+        while let Some(at) = self.next_timeout().filter(|at| *at <= end) {
             assert!(at > self.node.context.now, "a timer is due again and again");
             self.node.context.now = at;
-            self.input(Peers::handle_timeout);
+            self.input(|node| {
+                node.links.handle_silence(&mut node.context);
+                node.requests
+                    .handle_timeout(&mut node.context, &mut node.links);
+            });
         }
         self.node.context.now = end;
     }
@@ -207,11 +231,11 @@ fn successful_dial_releases_work_queued_for_peer() {
     fixture.reply(link, 2, Part::Last);
     fixture.reply(link, 1, Part::Last);
     assert_eq!(fixture.take_notices(), [Notice::Done; 2]);
-    assert_eq!(fixture.peers.next_timeout(), None);
+    assert_eq!(fixture.next_timeout(), None);
 
     fixture.lose(link);
     assert_eq!(fixture.lost, [(GENERATION, Some(DisconnectKind::Lost))]);
-    assert_eq!(fixture.peers.links.find_link(NOW, &id("a")), None);
+    assert_eq!(fixture.node.links.find_link(NOW, &id("a")), None);
 }
 
 #[test]
@@ -224,7 +248,7 @@ fn failed_dial_fails_each_waiting_request() {
         .into_iter()
         .map(|id| (id, Notice::Failed(RefusalCode::Busy)));
     assert_eq!(fixture.notices, failed.collect::<Vec<_>>());
-    assert_eq!(fixture.peers.next_timeout(), None);
+    assert_eq!(fixture.next_timeout(), None);
 }
 
 #[test]
@@ -242,7 +266,10 @@ fn request_to_unknown_member_fails_at_once() {
 fn dial_queues_limited_number_of_bodies() {
     let mut fixture = Fixture::new(&[]);
     for n in 0..100 {
-        fixture.input(|peers, context| peers.links.send_body(context, &id("a"), vec![n / 2]));
+        fixture.input(|node| {
+            node.links
+                .send_body(&mut node.context, &id("a"), vec![n / 2])
+        });
     }
     fixture.open(fixture.dials[0].1);
     assert_eq!(fixture.sent.len(), QUEUED_BODIES_MAX);
@@ -257,7 +284,7 @@ fn dial_queues_limited_number_of_bodies() {
 fn draining_node_replaces_stalled_connection_only_on_demand() {
     let mut fixture = Fixture::new(&LINKS[..1]);
     fixture.node.drain(NOW);
-    fixture.input(|peers, context| peers.links.send_body(context, &id("a"), vec![0]));
+    fixture.input(|node| node.links.send_body(&mut node.context, &id("a"), vec![0]));
     let earlier = fixture.dials.len();
     fixture.advance(2_000);
     assert_eq!(fixture.dials.len(), earlier);
@@ -379,10 +406,7 @@ fn unanswered_request_fails_at_its_deadline() {
         fixture.take_notices(),
         [Notice::Failed(RefusalCode::HandshakeTimeout)]
     );
-    assert_eq!(
-        (fixture.peers.next_timeout(), fixture.dials.len()),
-        (None, 0)
-    );
+    assert_eq!((fixture.next_timeout(), fixture.dials.len()), (None, 0));
 }
 
 /// Sets up a request that stalled on one connection and was resent on a new one.
@@ -421,7 +445,7 @@ fn stalled_connection_is_closed_as_lost() {
     fixture.advance(16_499);
     let timed_out = Notice::Failed(RefusalCode::HandshakeTimeout);
     assert_eq!(fixture.take_notices(), [Notice::Delayed, timed_out]);
-    assert!(fixture.peers.links.is_connected(&id("a")));
+    assert!(fixture.node.links.is_connected(&id("a")));
     fixture.advance(1);
     assert_eq!(fixture.lost, [(GENERATION, Some(DisconnectKind::Lost))]);
 }
@@ -433,7 +457,10 @@ fn arriving_bytes_prevent_a_stall() {
     fixture.request("a");
     for _ in 0..10 {
         fixture.advance(1_400);
-        fixture.input(|peers, context| peers.links.record_received(context, link, Received::Other));
+        fixture.input(|node| {
+            node.links
+                .record_received(&mut node.context, link, Received::Other)
+        });
     }
     assert_eq!((fixture.take_notices(), fixture.dials.len()), (vec![], 0));
 }
@@ -475,7 +502,8 @@ fn request_is_not_repeated_after_part_or_refusal() {
             fixture.lose(link);
         } else {
             let end = LinkClosure::refuse(RefusalCode::ProtocolViolation);
-            fixture.input(|peers, context| peers.links.close(context, link, end));
+            fixture.input(|node| node.links.close(&mut node.context, link, end));
+            assert_eq!(fixture.take_sent(), [(link, "Refused")]);
         }
         assert_eq!(
             fixture.take_notices().pop(),
@@ -535,7 +563,7 @@ fn delayed_requests_hold_no_slot() {
         let has_slot = |host: &u8| {
             let member = record(&format!("m{host}"), *host, 1);
             add_member(&mut fixture.node, &member);
-            let has_slot = fixture.peers.requests.has_slot(OWNER, &member.id, SLOTS);
+            let has_slot = fixture.node.requests.has_slot(OWNER, &member.id, SLOTS);
             if has_slot {
                 fixture.request(member.id.as_str());
             }
@@ -556,12 +584,7 @@ fn each_request_has_exactly_one_outcome() {
         let mut requests = Vec::new();
         let mut finished_dials = Vec::new();
         for step in 0..3_000 {
-            let open: Vec<_> = fixture
-                .peers
-                .links
-                .members()
-                .map(|(link, _)| link)
-                .collect();
+            let open: Vec<_> = fixture.node.links.members().map(|(link, _)| link).collect();
             let link = open.choose(&mut rng).copied();
             let request = (requests.len() as u64).saturating_sub(rng.random_range(0..3));
             let dial = fixture.dials.len().checked_sub(rng.random_range(1..3));
@@ -591,7 +614,7 @@ fn each_request_has_exactly_one_outcome() {
             }
         }
         fixture.advance(60_000);
-        assert_eq!(fixture.peers.next_timeout(), None);
+        assert_eq!(fixture.next_timeout(), None);
         for (id, request) in (1..).zip(requests) {
             let notices = fixture.notices.iter().filter(|(it, _)| *it == request);
             let mut notices: Vec<_> = notices.map(|(_, notice)| *notice).collect();

@@ -11,9 +11,11 @@ use std::sync::Arc;
 
 use tracing::trace;
 
-use super::{PeerEvent, ProtocolViolation};
+use super::{ProtocolViolation, RequestEvent};
 use crate::membership::context::MembershipContext;
-use crate::membership::links::{LIVENESS_PING, LinkId, LinkTable, hedge_at};
+use crate::membership::links::{
+    ClosedLink, LIVENESS_PING, LinkClosure, LinkId, LinkOwner, LinkTable, hedge_at,
+};
 use phalanx_gossip::member::MemberId;
 use phalanx_gossip::wire::frame::{Reply, Request};
 use phalanx_gossip::wire::refusal::RefusalCode;
@@ -78,7 +80,7 @@ struct Entry {
 pub(in crate::membership) struct Requests {
     pending: BTreeMap<RequestId, Entry>,
     last_id: u64,
-    pub(super) events: VecDeque<PeerEvent>,
+    events: VecDeque<RequestEvent>,
 }
 
 impl Entry {
@@ -88,13 +90,13 @@ impl Entry {
         self.parts == 0 && self.links.iter().all(|link| table.is_stalled(*link))
     }
 
-    fn report_delay(&mut self, events: &mut VecDeque<PeerEvent>, reason: &str) {
+    fn report_delay(&mut self, events: &mut VecDeque<RequestEvent>, reason: &str) {
         if !std::mem::replace(&mut self.is_delayed, true) {
             trace!(
                 request = self.request.id.0, peer = %self.request.peer, reason,
                 "request delayed"
             );
-            events.push_back(PeerEvent::Delayed(self.request.clone()));
+            events.push_back(RequestEvent::Delayed(self.request.clone()));
         }
     }
 }
@@ -144,7 +146,11 @@ impl Requests {
             .any(|entry| entry.links.contains(&link))
     }
 
-    pub(super) fn next_timeout(&self) -> Option<Timestamp> {
+    pub(crate) fn has_events(&self) -> bool {
+        !self.events.is_empty()
+    }
+
+    pub(crate) fn next_timeout(&self) -> Option<Timestamp> {
         let due = |entry: &Entry| {
             entry
                 .hedge_at
@@ -155,7 +161,43 @@ impl Requests {
 }
 
 impl Requests {
-    pub(super) fn insert(
+    /// Sends a request to a member, dialing it if necessary. The reply must start arriving by
+    /// `deadline`.
+    pub(crate) fn start(
+        &mut self,
+        context: &mut MembershipContext,
+        table: &mut LinkTable,
+        peer: &MemberId,
+        owner: RequestOwner,
+        body: Request,
+        deadline: Timestamp,
+    ) -> RequestId {
+        let id = self.insert(peer, owner, body, deadline);
+        self.advance(context, table, id);
+        id
+    }
+
+    /// Like [`Requests::start`], but makes the first attempt on `link`, which must not be a message
+    /// connection.
+    pub(crate) fn start_on(
+        &mut self,
+        context: &mut MembershipContext,
+        table: &mut LinkTable,
+        link: LinkId,
+        owner: RequestOwner,
+        body: Request,
+    ) -> RequestId {
+        let (peer, _) = table.peer(link).expect("the caller checked the link");
+        let id = self.insert(peer, owner, body, context.deadline());
+        self.send(context, table, id, link);
+        id
+    }
+
+    pub(crate) fn poll(&mut self) -> Option<RequestEvent> {
+        self.events.pop_front()
+    }
+
+    fn insert(
         &mut self,
         peer: &MemberId,
         owner: RequestOwner,
@@ -186,12 +228,7 @@ impl Requests {
 
     /// Sends a request, dialing first if necessary. Does nothing if it's already on a working
     /// connection.
-    pub(super) fn advance(
-        &mut self,
-        context: &mut MembershipContext,
-        table: &mut LinkTable,
-        id: RequestId,
-    ) {
+    fn advance(&mut self, context: &mut MembershipContext, table: &mut LinkTable, id: RequestId) {
         let now = context.now;
         let entry = self.pending.get_mut(&id).expect("the request is pending");
         entry.hedge_at = None;
@@ -238,19 +275,19 @@ impl Requests {
         }
     }
 
-    /// Advances every request that matches `is_concerned`.
-    pub(super) fn advance_all(
+    /// Sends the requests that were waiting for a connection to `peer`.
+    pub(crate) fn handle_connected(
         &mut self,
         context: &mut MembershipContext,
         table: &mut LinkTable,
-        is_concerned: impl Fn(&PendingRequest) -> bool,
+        peer: &MemberId,
     ) {
-        for id in self.select(|entry| is_concerned(&entry.request)) {
+        for id in self.select(|entry| entry.request.peer == *peer) {
             self.advance(context, table, id);
         }
     }
 
-    pub(super) fn send(
+    fn send(
         &mut self,
         context: &mut MembershipContext,
         table: &mut LinkTable,
@@ -310,20 +347,22 @@ impl Requests {
         self.pending.remove(&id);
     }
 
-    /// Retries or fails the requests that were sent on a closed connection.
-    pub(super) fn handle_closed(
+    /// Retries or fails the requests that were sent on a closed connection. They're only retried if
+    /// it was a member connection and we didn't refuse the member.
+    pub(crate) fn handle_closed(
         &mut self,
         context: &mut MembershipContext,
         table: &mut LinkTable,
-        closed: LinkId,
-        may_repeat: bool,
+        closed: &ClosedLink,
     ) {
-        for id in self.select(|entry| entry.links.contains(&closed)) {
+        let may_repeat = matches!(&closed.owner, LinkOwner::Member(open) if context.is_live(&open.peer))
+            && !matches!(closed.end, LinkClosure::Refuse { .. });
+        for id in self.select(|entry| entry.links.contains(&closed.link)) {
             let entry = self
                 .pending
                 .get_mut(&id)
                 .expect("the request was just selected");
-            entry.links.retain(|link| *link != closed);
+            entry.links.retain(|link| *link != closed.link);
             if may_repeat && entry.parts == 0 && entry.sends < SENDS_MAX {
                 self.advance(context, table, id);
             } else if entry.links.is_empty() {
@@ -339,23 +378,41 @@ impl Requests {
         }
     }
 
-    pub(super) fn handle_dial_failed(
+    /// Fails the requests that were waiting on a dial. Returns `false` and leaves them pending if a
+    /// newer dial may still succeed.
+    pub(crate) fn handle_dial_failed(
         &mut self,
-        table: &LinkTable,
+        table: &mut LinkTable,
+        link: LinkId,
         peer: &MemberId,
         code: RefusalCode,
-    ) {
+    ) -> bool {
+        // `JoinFirst` counts as a failure even if a newer dial has started. On a slow path, every
+        // dial is hedged before its refusal arrives, and we'd otherwise never learn that we need to
+        // rejoin.
+        if !table.fail_dial(link, peer) && code != RefusalCode::JoinFirst {
+            return false;
+        }
         let has_waited = |entry: &Entry| {
             entry.request.peer == *peer && entry.waits_since.is_some() && entry.needs_link(table)
         };
         for id in self.select(has_waited) {
             self.fail(id, code);
         }
+        true
     }
 
-    pub(super) fn expire(&mut self, now: Timestamp) {
-        for id in self.select(|entry| entry.deadline <= now) {
+    /// Fails overdue requests, and moves the rest off stalled connections and slow dials.
+    pub(crate) fn handle_timeout(
+        &mut self,
+        context: &mut MembershipContext,
+        table: &mut LinkTable,
+    ) {
+        for id in self.select(|entry| entry.deadline <= context.now) {
             self.fail(id, RefusalCode::HandshakeTimeout);
+        }
+        for id in self.select(|_| true) {
+            self.advance(context, table, id);
         }
     }
 
@@ -365,7 +422,7 @@ impl Requests {
             .remove(&id)
             .expect("a request completes only once");
         trace!(request = id.0, peer = %request.peer, ?code, "request failed");
-        self.events.push_back(PeerEvent::Failed(request, code));
+        self.events.push_back(RequestEvent::Failed(request, code));
     }
 
     fn select(&self, is_selected: impl Fn(&Entry) -> bool) -> Vec<RequestId> {

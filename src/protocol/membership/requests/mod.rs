@@ -1,0 +1,116 @@
+//! Sends requests to other members.
+//!
+//! Components just pick a member, call [`Requests::start`] and handle the outcome. Dialing, stall
+//! detection and matching replies to requests are all taken care of here.
+//!
+//! ```text
+//! request ──> waits for a dial ──> sent ──> parts of the reply ──> last part
+//!                    │   ▲           │ its connection stalls or ends
+//!                    │   └── once ───┘
+//!                    └── the dial fails, or the deadline passes ──> RequestEvent::Failed
+//! ```
+//!
+//! Every request ends in exactly one outcome: either the last part of its reply or
+//! [`RequestEvent::Failed`]. This may be preceded by [`RequestEvent::Delayed`] if the member is slow.
+
+mod table;
+
+pub(super) use table::{PendingRequest, RequestId, RequestOwner, Requests};
+
+use super::context::MembershipContext;
+use super::links::LinkId;
+use phalanx_gossip::wire::frame::{Frame, PAGE_LEN_MAX, Reply};
+use phalanx_gossip::wire::refusal::RefusalCode;
+
+/// A notification for a request's owner.
+#[derive(Debug)]
+pub(super) enum RequestEvent {
+    /// A request's connection has stalled, or its dial or reply is slow.
+    ///
+    /// The request is still in flight, but its owner may want to ask another member as well. This
+    /// is reported at most once per request.
+    Delayed(PendingRequest),
+    /// A request failed before its reply was complete.
+    Failed(PendingRequest, RefusalCode),
+}
+
+/// The peer sent a frame that the protocol doesn't allow.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct ProtocolViolation;
+
+impl From<ProtocolViolation> for RefusalCode {
+    fn from(_: ProtocolViolation) -> Self {
+        Self::ProtocolViolation
+    }
+}
+
+/// Where to send the reply to an incoming request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct ReplyTo {
+    pub(super) link: LinkId,
+    /// The request id chosen by the peer.
+    pub(super) id: u64,
+}
+
+impl ReplyTo {
+    /// Sends a reply that fits in one frame.
+    pub(super) fn send(self, context: &mut MembershipContext, reply: Reply) {
+        let id = self.id;
+        context.send(
+            self.link,
+            Frame::Reply {
+                id,
+                last: true,
+                reply,
+            },
+        );
+    }
+
+    /// Sends a list, split into as many parts as needed.
+    pub(super) fn send_list<T>(
+        self,
+        context: &mut MembershipContext,
+        entries: Vec<T>,
+        len_of: impl Fn(&T) -> usize,
+        part: impl Fn(Vec<T>) -> Reply,
+    ) {
+        let id = self.id;
+        let frame = |entries, last| Frame::Reply {
+            id,
+            last,
+            reply: part(entries),
+        };
+        for frame in paginate(entries, len_of, frame) {
+            context.send(self.link, frame);
+        }
+    }
+}
+
+/// Splits entries into frames of at most [`PAGE_LEN_MAX`] bytes. There is always a final frame,
+/// even if it's empty, so the peer can tell when the list is complete.
+pub(super) fn paginate<T>(
+    entries: Vec<T>,
+    len_of: impl Fn(&T) -> usize,
+    frame: impl Fn(Vec<T>, bool) -> Frame,
+) -> Vec<Frame> {
+    let mut pages = Vec::new();
+    let mut page = Vec::new();
+    let mut len = 0;
+    for entry in entries {
+        len += len_of(&entry);
+        if len > PAGE_LEN_MAX {
+            pages.push(std::mem::take(&mut page));
+            len = len_of(&entry);
+        }
+        page.push(entry);
+    }
+    let last = pages.len();
+    pages.push(page);
+    let pages = pages.into_iter().enumerate();
+    pages
+        .map(|(index, page)| frame(page, index == last))
+        .collect()
+}
+
+#[cfg(test)]
+mod tests;
