@@ -1,0 +1,128 @@
+//! Tests for how long each side waits for a slow or silent peer.
+
+use std::time::Duration;
+
+use super::harness::AdmissionNetwork;
+use super::*;
+use crate::membership::join::TRANSFER_TIME_MAX;
+use phalanx_gossip::wire::frame::Request;
+
+const CONTACT: usize = 0;
+const JOINER: usize = 1;
+const SECOND: Duration = Duration::from_secs(1);
+
+/// Starts a join that is accepted but never gets its last page.
+pub(super) fn start_unfinished_join(world: &mut AdmissionNetwork) {
+    world.withhold_view();
+    world.join(JOINER, CONTACT);
+    // From here on, each side only receives what the test injects.
+    world.interceptor = Some(Box::new(|_, _| false));
+}
+
+/// Shows one side of an unfinished join that its peer is still making progress.
+pub(super) fn show_progress(world: &mut AdmissionNetwork, to: usize) {
+    let frame = if to == CONTACT {
+        let request = Request::WantIdentities(Vec::new());
+        Frame::Request { id: 1, request }
+    } else {
+        let entries = Vec::new();
+        Frame::Page {
+            entries,
+            last: false,
+        }
+    };
+    let link = world.nodes[to].membership.links.ids()[0];
+    world.inject(to, link, frame);
+}
+
+/// Asserts that node `n` gives up on its join after `timeout`, and no sooner.
+fn assert_times_out(world: &mut AdmissionNetwork, n: usize, timeout: Duration) {
+    world.advance(timeout - Duration::from_millis(1));
+    assert_eq!(world.refusals_by(n), [], "node {n} should still be waiting");
+    world.advance(Duration::from_millis(1));
+    assert_eq!(
+        world.refusals_by(n),
+        [(RefusalCode::HandshakeTimeout, None)]
+    );
+    assert!(world.committed(CONTACT).is_empty() && !world.joined(JOINER));
+    world.assert_idle(n);
+}
+
+#[test]
+fn join_through_silent_contact_times_out() {
+    for mut world in AdmissionNetwork::both(2) {
+        world.stall_dial_back(JOINER);
+        world.join(JOINER, CONTACT);
+        world.nodes[CONTACT].is_down = true;
+        assert_times_out(&mut world, JOINER, JOIN_REPLY_TIMEOUT);
+        assert!(matches!(
+            world.outcomes(JOINER)[..],
+            [JoinOutcome::Unreachable { .. }]
+        ));
+    }
+}
+
+#[test]
+fn unfinished_join_times_out() {
+    for (n, peer) in [(CONTACT, JOINER), (JOINER, CONTACT)] {
+        for mut world in AdmissionNetwork::both(2) {
+            start_unfinished_join(&mut world);
+            world.nodes[peer].is_down = true;
+            assert_times_out(&mut world, n, 10 * SECOND);
+        }
+    }
+}
+
+#[test]
+fn progress_prolongs_join_up_to_overall_limit() {
+    for (n, peer) in [(CONTACT, JOINER), (JOINER, CONTACT)] {
+        let mut world = AdmissionNetwork::tls(2);
+        start_unfinished_join(&mut world);
+        world.nodes[peer].is_down = true;
+        for _ in 1..TRANSFER_TIME_MAX.as_secs() {
+            world.advance(SECOND);
+            show_progress(&mut world, n);
+        }
+        assert_times_out(&mut world, n, SECOND);
+    }
+}
+
+#[test]
+fn slow_joiner_is_admitted_while_making_progress() {
+    let mut world = AdmissionNetwork::tls(2);
+    world.interceptor = Some(Box::new(|_, frame| {
+        !matches!(frame, Frame::JoinDone { .. } | Frame::Reply { .. })
+    }));
+    world.join(JOINER, CONTACT);
+    for _ in 0..10 {
+        world.advance(JOINER_IDLE_TIMEOUT - SECOND);
+        show_progress(&mut world, CONTACT);
+    }
+    let mut sent = world.frames.iter().map(|(_, frame)| frame);
+    let done = sent.find(|frame| frame.name() == "JoinDone").unwrap();
+    world.inject(CONTACT, LinkId::accepted(1), done.clone());
+    assert_eq!(world.committed(CONTACT), [world.id(JOINER)]);
+}
+
+#[test]
+fn joiner_is_admitted_despite_slow_identity_verification() {
+    const MEMBERS: usize = 400;
+    let mut world = AdmissionNetwork::tls(MEMBERS);
+    (2..MEMBERS).for_each(|member| world.introduce(CONTACT, member));
+    world.nodes[JOINER].defers_verification = true;
+    let started_at = world.now;
+    world.join(JOINER, CONTACT);
+    while world.outcomes(JOINER).is_empty() {
+        world.advance(SECOND / 2);
+        for (id, identity) in std::mem::take(&mut world.nodes[JOINER].verifications) {
+            world.verify(JOINER, id, &identity);
+        }
+        world.run();
+    }
+    assert_eq!(world.committed(CONTACT), [world.id(JOINER)]);
+    assert_eq!(world.nodes[JOINER].membership.members().count(), MEMBERS);
+    assert!(
+        world.now > started_at + JOINER_IDLE_TIMEOUT + SECOND,
+        "the join should have outlasted the idle timeout"
+    );
+}
