@@ -240,7 +240,7 @@ impl UnknownName {
         parts.take(sections + 1)
     }
 
-    /// Returns whether the name is under one of our roots, or is in the file without naming a product.
+    /// Returns whether the name is under one of our roots, or is a file key that names no product.
     fn is_meant_for_us(&self) -> bool {
         self.is_in(&OWN_ROOTS) || (self.source.is_file() && !self.is_in(&PRODUCTS))
     }
@@ -294,7 +294,7 @@ impl UnknownName {
             && sections.is_some_and(|sections| strip_sections(sections).is_empty())
     }
 
-    /// Returns the protection that this name resembles, even if it is both misplaced and misspelled.
+    /// Returns the protection that this name resembles, even if it is misplaced and misspelled.
     fn resembled_guard(&self, role: Role) -> Option<&'static SettingKey> {
         let name = self.normalized.as_str();
         let rest = strip_sections(name);

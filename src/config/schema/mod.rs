@@ -110,8 +110,8 @@ impl SettingSpec {
         own.unwrap_or_else(|| self.only_key())
     }
 
-    /// Returns the key of a setting that has just one, as the management port's settings do. For any
-    /// other setting, this is the broker's key.
+    /// Returns the key of a setting that has just one, as the management port's settings do. For
+    /// any other setting, this is the broker's key.
     #[must_use]
     pub fn only_key(&self) -> &'static SettingKey {
         let found = keys().iter().find(|key| key.is(self));

@@ -71,7 +71,7 @@ impl fmt::Display for Overrides {
     }
 }
 
-/// Returns whether the setting identifies, locates or connects the nodes, or is replaced by `--tls`.
+/// Returns whether the setting identifies, locates or connects the nodes, or `--tls` replaces it.
 fn is_reserved(key: &SettingKey, tls: bool) -> bool {
     let topology: [&SettingSpec; _] = [
         &table::ADVERTISED_HOST,

@@ -137,8 +137,12 @@ impl NodeLog {
     /// Logs [`Event::Ready`] for a node whose contact points have all failed, since a plain "ready"
     /// would suggest that it had joined.
     pub(crate) fn ready_but_alone(&self, contact_points: &str) {
-        tracing::info!(contact_points, node = %self.node, remedy = "start one of the contact points, or check their hosts and ports",
-"ready, but alone: no contact point has admitted this node, so it will keep trying");
+        tracing::info!(
+            contact_points,
+            node = %self.node,
+            remedy = "start one of the contact points, or check their hosts and ports",
+            "ready, but alone: no contact point has admitted this node, so it will keep trying"
+        );
     }
 
     /// Logs a late wakeup, which can be caused by a process pause or by a flood of messages.
