@@ -274,7 +274,7 @@ fn certificate_without_advertised_name_warns() {
     wait_for_view(&[&broker], &alive([0]));
     let log = broker
         .process
-        .wait_for_stderr("set advertisedHost (advertised_host in Rust) to a name");
+        .wait_for_stderr("set advertisedHost to a name");
     let words = "nodes with the same settings will refuse this node: CN=node-0 is reached as \
         127.0.0.9";
     assert!(log.contains(words), "{log}");
