@@ -232,7 +232,9 @@ impl CertVerdict {
             code: Some(code),
             reason: Some(error.reason()),
             detail: error.to_string(),
-            remedy: Some(code.help().remedy.to_owned()),
+            // The catch-all code's remedy is to look up the cause, which `detail` already gives.
+            remedy: (code != RefusalCode::CertificateRejected)
+                .then(|| code.help().remedy.to_owned()),
         }
     }
 }
@@ -296,13 +298,12 @@ fn human(certificates: &[Vec<CertificateField>], verdict: &CertVerdict) -> Strin
             text += &format!("  {name:<15}{value}\n");
         }
     }
-    match (verdict.code, verdict.reason, &verdict.remedy) {
-        (Some(code), Some(reason), Some(remedy)) => {
-            text + &format!(
-                "refused: {code} ({reason})\n  {}\n  remedy: {remedy}",
-                verdict.detail
-            )
-        }
-        _ => text + &format!("ok: {}", verdict.detail),
+    text += &match verdict.code.zip(verdict.reason) {
+        Some((code, reason)) => format!("refused: {code} ({reason})\n  {}", verdict.detail),
+        None => format!("ok: {}", verdict.detail),
+    };
+    if let Some(remedy) = &verdict.remedy {
+        text += &format!("\n  remedy: {remedy}");
     }
+    text
 }
