@@ -168,8 +168,8 @@ impl ReloadableConfig {
             _ => node.reload_tls().await,
         };
         let mut trust = match reloaded {
-            Err(ReloadError::NoFiles) if has_new_contacts => None,
-            Err(ReloadError::NoFiles) if !needs_restart.is_empty() => {
+            Err(ReloadError::NoFiles) if has_new_contacts || needs_restart.is_empty() => None,
+            Err(ReloadError::NoFiles) => {
                 return Err(ConfigReloadError::NeedsRestart(needs_restart.join(", ")));
             }
             reloaded => Some(reloaded?),

@@ -31,7 +31,7 @@ use phalanx_admin::{AdminServer, LEAVE_TIMEOUT};
 use phalanx_config::{ConfigReloadError, LoadedConfig, ReloadableConfig, TrustOverlap};
 use phalanx_gossip::member::Role;
 use phalanx_gossip::wire::refusal::RefusalCode;
-use phalanx_node::{EventStream, Node, ReloadError, StopReason};
+use phalanx_node::{EventStream, Node, StopReason};
 
 /// The maximum number of tokio workers. The protocol runs in a single task, so more wouldn't help.
 const WORKERS_MAX: usize = 4;
@@ -291,7 +291,7 @@ async fn serve(
 /// Reloads the configuration and certificate files, logging the outcome.
 async fn reload(node: &Node, configuration: &ReloadableConfig) {
     match configuration.reload(node, TrustOverlap::Keep).await {
-        Err(ConfigReloadError::Trust(ReloadError::NoFiles)) => {
+        Ok(outcome) if outcome.trust.is_none() => {
             tracing::info!("SIGHUP: no certificate files to reload");
         }
         Err(ConfigReloadError::Config(error)) => {

@@ -30,12 +30,14 @@ async fn request_reload(
         "/certificates/reload"
     };
     // The node checks a new certificate with the other members before replying.
-    let reload =
+    let reload: ReloadView =
         client::request_cluster_wide(&target.admin, path, Some(Bytes::new()), target.format)
             .await?;
-    let certificates = client::get::<CertificatesView>(&target.admin, "/certificates").await?;
-    if let Some(text) = previous_anchor_warning(&certificates) {
-        eprintln!("warning: {text}");
+    if reload.subject.is_some() {
+        let certificates = client::get::<CertificatesView>(&target.admin, "/certificates").await?;
+        if let Some(text) = previous_anchor_warning(&certificates) {
+            eprintln!("warning: {text}");
+        }
     }
     Ok(match target.format {
         OutputFormat::Human => print(&human(&reload)),
@@ -64,10 +66,14 @@ fn human(reload: &ReloadView) -> String {
         previous_anchors,
         ..
     } = reload;
-    let mut text = format!(
-        "{state}: {subject}, valid until {not_after}. Trusted certificates: {anchors} \
-         ({previous_anchors} from the old files)"
-    );
+    let mut text = match (subject, not_after) {
+        (Some(subject), Some(not_after)) => format!(
+            "{state}: {subject}, valid until {not_after}. Trusted certificates: {anchors} \
+             ({previous_anchors} from the old files)"
+        ),
+        _ => "configuration reloaded; this node has no certificates because TLS is disabled"
+            .to_owned(),
+    };
     for (heading, settings) in [
         ("settings applied", &reload.applied),
         ("settings that need a restart", &reload.needs_restart),

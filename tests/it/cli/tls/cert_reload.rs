@@ -188,6 +188,25 @@ fn reload_applies_changed_tls_settings() {
     assert_eq!(effective("network.security.clientAuth"), "required");
 }
 
+#[test]
+fn plaintext_reload_reports_applied_settings() {
+    const CONTACTS: &str = "zeebe.broker.cluster.initialContactPoints";
+    let fixture = BrokerFixture::new(1);
+    let config = fixture.directory().join("broker.yaml");
+    fs::write(&config, "zeebe: {broker: {}}").unwrap();
+    let mut variables = fixture.variables(0, &BrokerSecurity::Plain, &[]);
+    variables.retain(|(name, _)| !name.ends_with("INITIALCONTACTPOINTS"));
+    let broker = fixture.start_with_args(0, &variables, &["--config", config.to_str().unwrap()]);
+    wait_for_view(&[&broker], &alive(0..1));
+    fs::write(&config, format!("{CONTACTS}: ['127.0.0.1:1']")).unwrap();
+    for applied in [&[CONTACTS][..], &[]] {
+        let (code, out, err) = reload(&fixture, &[]);
+        assert_eq!(code, Some(0), "{err}");
+        let view: Value = serde_json::from_str(&out).unwrap();
+        assert_eq!(view["applied"], serde_json::json!(applied));
+    }
+}
+
 /// A node without TLS has nothing to reload, but still lists the settings that need a restart.
 #[test]
 fn reload_cannot_enable_tls_without_restart() {
