@@ -19,9 +19,9 @@ use phalanx_gossip::wire::hash::short_hash;
 /// * It is alive or suspect. Suspects usually recover quickly, so leaving them out would just move
 ///   their work away and back again.
 /// * It isn't draining and hasn't left.
-/// * Its metadata, if any, has arrived, so that filters won't overlook it. After an ordinary
-///   update, the old metadata is used until the new version arrives. After a restart, the member is
-///   left out until its new metadata arrives, since its role may have changed.
+/// * Any metadata that it joined with has arrived, so that filters won't overlook it. This also
+///   applies after a restart, since its role may have changed. Later updates, including a first
+///   key, never remove a member: the old metadata is used until the new version arrives.
 ///
 /// Nodes may briefly disagree after a failure, but their views soon converge.
 ///
@@ -334,14 +334,12 @@ impl<'a> IntoIterator for &'a LiveView {
 impl LiveMember {
     fn new(membership: &Membership, member: &Member, none: &Arc<Metadata>) -> Option<Self> {
         let record = member.record();
-        if !member.state().is_live() || record.lifecycle != Lifecycle::Active {
+        let is_active = member.state().is_live() && record.lifecycle == Lifecycle::Active;
+        if !is_active || membership.metadata.is_awaited(&record.id) {
             return None;
         }
-        let metadata = match membership.metadata(&record.id) {
-            Some(metadata) => &metadata.entries,
-            None if record.metadata.digest.is_none() => none,
-            None => return None,
-        };
+        let metadata = membership.metadata(&record.id);
+        let metadata = metadata.map_or(none, |metadata| &metadata.entries);
         Some(Self {
             id: record.id.clone(),
             id_hash: member.id_hash(),
@@ -562,7 +560,7 @@ mod tests {
             digest: Some(MetadataDigest([1; 16])),
         };
         type Mutation = fn(&mut MemberRecord);
-        let rows: [(&str, Mutation, bool); 4] = [
+        let rows: [(&str, Mutation, bool); 5] = [
             ("it is active", |_| {}, true),
             (
                 "it is draining",
@@ -570,8 +568,13 @@ mod tests {
                 false,
             ),
             (
-                "its metadata has not arrived",
+                "its first key has not arrived",
                 |record| record.metadata = UNFETCHED,
+                true,
+            ),
+            (
+                "it restarted with metadata that has not arrived",
+                |record| (record.generation, record.metadata) = (Generation::new(2), UNFETCHED),
                 false,
             ),
             (

@@ -135,3 +135,25 @@ fn joined_node_has_another_live_member() {
         Ok(())
     });
 }
+
+#[test]
+fn first_metadata_key_keeps_member_live() {
+    for_each_seed(seeds(1..=3), async |network| {
+        let [one, two] = cluster(&network, Setup::Tcp).await?;
+        delay(&network, millis(10));
+        let mut views = two.watch();
+        let mut previous = views.borrow_and_update();
+        for (zone, expected) in [
+            (Some("a"), "changed 1 from none to a"),
+            (None, "changed 1 from a to none"),
+            (Some("b"), "changed 1 from none to b"),
+        ] {
+            one.update_metadata([("zone", zone)]).await?;
+            views.changed().await?;
+            let current = views.borrow_and_update();
+            assert_eq!(changes(&previous, &current), [expected]);
+            previous = current;
+        }
+        Ok(())
+    });
+}
