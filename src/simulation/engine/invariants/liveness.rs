@@ -84,7 +84,10 @@ fn check_view(
     let round_trip = |id: &str| swim.prober().peer_stats(id)?.round_trip;
     let mut members = swim.members();
     let has_late_acks = members.any(|member| round_trip(member.id().as_str()) > Some(timeout));
-    local_health_recovers(swim.prober().awareness(), has_late_acks)?;
+    // Only a successful probe lowers the score, and a lone survivor has nobody to probe.
+    if swim.view().live_len() > 1 {
+        local_health_recovers(swim.prober().awareness(), has_late_acks)?;
+    }
     gossip_queue_empties(swim.queue().len())
 }
 
