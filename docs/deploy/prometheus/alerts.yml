@@ -125,13 +125,13 @@ groups:
           action: "Look for packet loss and CPU overload. If the network is always this slow, raise probeTimeout and failureTimeout on all nodes."
       - alert: PhalanxNodeStarved
         expr: >-
-          phalanx_local_health_score > 2 or increase(phalanx_late_wakes_total[15m]) > 5
+          increase(phalanx_late_wakes_total[15m]) > 5
         for: 10m
         labels:
           severity: warning
         annotations:
           summary: "{{ $labels.instance }} is starved of CPU"
-          description: "The node has detected that it is running slowly, and has extended its timeouts to avoid suspecting healthy members."
+          description: "The node's timers fired late more than five times in 15 minutes, so other members may suspect it."
           action: "Check the container's CPU limits and look for other busy processes on the host."
       # The ignored codes are routine, or result from a node stopping in the middle of a handshake.
       - alert: PhalanxRefusals

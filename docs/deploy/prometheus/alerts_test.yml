@@ -226,9 +226,12 @@ tests:
   - name: PhalanxNodeStarved
     interval: 1m
     input_series:
-      - series: 'phalanx_local_health_score{job="phalanx", instance="a:9600"}'
-        values: '0 0 4x30'
       - series: 'phalanx_late_wakes_total{job="phalanx", instance="a:9600"}'
+        values: '0+3x40'
+      # This node is cut off, which raises its score but isn't starvation.
+      - series: 'phalanx_local_health_score{job="phalanx", instance="b:9600"}'
+        values: '3x40'
+      - series: 'phalanx_late_wakes_total{job="phalanx", instance="b:9600"}'
         values: '0x40'
     alert_rule_test:
       - alertname: PhalanxNodeStarved
@@ -243,7 +246,7 @@ tests:
               instance: "a:9600"
             exp_annotations:
               summary: "a:9600 is starved of CPU"
-              description: "The node has detected that it is running slowly, and has extended its timeouts to avoid suspecting healthy members."
+              description: "The node's timers fired late more than five times in 15 minutes, so other members may suspect it."
               action: "Check the container's CPU limits and look for other busy processes on the host."
   - name: PhalanxRefusals
     interval: 1m

@@ -22,7 +22,8 @@ pub struct SwimConfig {
     /// Upper bound on Lifeguard's local health score.
     ///
     /// A node that appears unhealthy multiplies its probe interval and timeout by its score plus
-    /// one. Set this to 0 to disable local health awareness.
+    /// one. The score only falls by one per probe, so a higher bound slows down failure detection
+    /// after a network outage. Set this to 0 to disable local health awareness.
     pub awareness_max: u32,
     /// Whether to send refutations immediately instead of waiting for the next gossip tick.
     ///
@@ -121,7 +122,7 @@ impl SwimConfig {
     #[must_use]
     pub const fn lan() -> Self {
         Self {
-            awareness_max: 8,
+            awareness_max: 3,
             broadcast_disputes: true,
             broadcast_updates: false,
             datagram_len_max: 1_400,

@@ -27,7 +27,6 @@ pub(crate) enum HealthEvent {
     WokeLate,
     /// Several members in a row acked after the probe timeout.
     LateAcks,
-    DeclaredDeath,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -72,8 +71,6 @@ impl LocalHealth {
             HealthEvent::WokeLate => 1,
             // Since distant members ack late too, late acks alone never make a node unhealthy.
             HealthEvent::LateAcks => i32::from(self.score + 1 < UNHEALTHY_SCORE),
-            // The member really was dead, so its failed probes weren't this node's fault after all.
-            HealthEvent::DeclaredDeath => -3,
         };
         self.score = self.score.saturating_add_signed(change).min(self.score_max);
     }
@@ -90,9 +87,7 @@ impl LocalHealth {
 
 #[cfg(test)]
 mod tests {
-    use super::HealthEvent::{
-        DeclaredDeath, LateAcks, ProbeFailed, ProbeSucceeded, Refuted, WokeLate,
-    };
+    use super::HealthEvent::{LateAcks, ProbeFailed, ProbeSucceeded, Refuted, WokeLate};
     use super::*;
 
     #[test]
@@ -104,7 +99,10 @@ mod tests {
         let refuted = |secs| Refuted {
             at: Timestamp::from_secs(secs),
         };
-        let mut health = LocalHealth::new(&SwimConfig::lan());
+        let mut health = LocalHealth::new(&SwimConfig {
+            awareness_max: 8,
+            ..SwimConfig::lan()
+        });
         let steps = [
             (ProbeSucceeded, 0),
             (LateAcks, 1),
@@ -118,7 +116,6 @@ mod tests {
             (WokeLate, 8),
             (WokeLate, 8),
             (ProbeSucceeded, 7),
-            (DeclaredDeath, 4),
         ];
         for (event, score) in steps {
             health.record(event);

@@ -61,6 +61,41 @@ fn crashes_are_detected_within_second() {
     }
 }
 
+/// The outage raises every node's local health score, which slows down its probes.
+#[test]
+fn host_lost_after_network_outage_is_detected_in_time() {
+    for count in [3, 4, 5] {
+        for (outage, gap) in [(3, 0), (5, 0), (5, 2), (5, 5), (7, 0)] {
+            for seed in seeds(1..=20) {
+                let (mut network, nodes) = idle_cluster(count, seed);
+                let cut = network.add_rule(FaultRule::everywhere(None, FaultEffect::Cut));
+                network.run_for(secs(outage)).unwrap();
+                network.remove_rule(cut);
+                network.run_for(secs(gap)).unwrap();
+                let (lost, survivors) = nodes.split_last().unwrap();
+                let id = network.membership(*lost).unwrap().local().id().clone();
+                network.vanish(*lost);
+                let is_detected = |network: &Network| {
+                    survivors.iter().all(|node| {
+                        let member = network
+                            .membership(*node)
+                            .unwrap()
+                            .swim()
+                            .member(id.as_str());
+                        member.is_some_and(|member| member.state() == MemberState::Dead)
+                    })
+                };
+                let took = network.run_until(secs(60), TEN_MS, is_detected).unwrap();
+                assert!(
+                    took.is_some_and(|took| took < secs(15)),
+                    "{count} members should detect a loss {gap} s after a {outage} s outage \
+                     within 15 s, but took {took:?}"
+                );
+            }
+        }
+    }
+}
+
 #[test]
 fn crash_on_busy_host_is_detected_within_second() {
     let options = NetworkOptions {
