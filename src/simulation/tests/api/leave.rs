@@ -13,8 +13,8 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::{Instant, sleep};
 
 use crate::tests::secs;
-use crate::{FaultEffect, FaultRule, Latency, LossModel, Testbed, for_each_seed};
-use phalanx_gossip::member::MemberId;
+use crate::{FaultEffect, FaultRule, IpProtocol, Latency, LossModel, Testbed, for_each_seed};
+use phalanx_gossip::member::{MemberId, MemberState};
 use phalanx_messages::{DeliveryStatus, MessageError};
 use phalanx_node::transport::Transport;
 use phalanx_node::{AdminHandle, HandlerError, Node, NodeConfig, Request, StopReason};
@@ -583,6 +583,31 @@ fn isolated_node_leaves_within_a_second() {
             "{reason:?}"
         );
         assert!(began.elapsed() < secs(1), "{:?}", began.elapsed());
+        Ok(())
+    });
+}
+
+/// A node that has just started still sends datagrams to most members, and the few that it reaches
+/// over TCP are enough to acknowledge its leave.
+#[test]
+fn leave_behind_udp_firewall_is_not_a_death() {
+    for_each_seed(seeds(1..=10), async |network| {
+        network.add_rule(FaultRule::everywhere(
+            Some(IpProtocol::Udp),
+            FaultEffect::Cut,
+        ));
+        let mut nodes: [Node; 12] = cluster(&network, Setup::Plaintext).await?;
+        for (index, node) in nodes.iter_mut().enumerate().skip(3) {
+            sleep(secs(1)).await;
+            node.leave(TIMEOUT).await;
+            *node = Node::start(config(&network, Setup::Plaintext, index + 1)?).await?;
+        }
+        sleep(secs(2)).await;
+        let transcript = network.transcript();
+        let death = transcript
+            .changes()
+            .find(|it| it.to.state == MemberState::Dead);
+        assert_eq!(death, None, "every member should have been seen to leave");
         Ok(())
     });
 }
