@@ -27,9 +27,9 @@ pub(super) struct Facts {
     pub(super) local: Vec<IpAddr>,
     /// Non-local addresses through which the node has successfully dialed itself.
     pub(super) forwarded: Vec<IpAddr>,
-    /// The source addresses this host uses to reach the cluster, best first. The list includes the
-    /// source addresses of recent successful dials, so that a route leading nowhere can't displace
-    /// an address that works.
+    /// The source addresses this host uses to reach the cluster, best first. Once a contact point
+    /// has responded, this is only the address it was dialed from, provided the host still has it.
+    /// Relying on a successful dial keeps a route that leads nowhere from displacing the address.
     pub(super) routes: Vec<IpAddr>,
     /// The source address for reaching the first DNS answer.
     pub(super) answer_route: Option<IpAddr>,
@@ -144,12 +144,8 @@ impl Facts {
         } else if has_answer {
             // An address taken from a route is only a stand-in until the name resolves.
             false
-        } else if self.is_on_route(ip) {
-            self.has_datagrams || self.is_accepted || was_kept
         } else {
-            // Keep an address that still receives datagrams, even if the routes disagree. The
-            // exception is an initial guess that no route ever confirmed, such as a virtual IP.
-            self.has_datagrams && was_kept
+            self.is_on_route(ip) && (self.has_datagrams || self.is_accepted || was_kept)
         };
         stays.then_some(ip)
     }
@@ -497,7 +493,7 @@ mod tests {
             (&[Offline, Current(OWN, Forwarded, Route)], OWN, Forwarded, Route),
             (&[AT_PUBLIC], OWN, Forwarded, Route),
             (&[AT_PUBLIC, Accepted], OWN, Forwarded, Route),
-            (&[AT_PUBLIC, Datagrams], PUBLIC, Known, Kept),
+            (&[AT_PUBLIC, Datagrams], OWN, Forwarded, Route),
             (&[Current(PUBLIC, Forwarded, Route), Datagrams], OWN, Forwarded, Route),
             (&[AT_PUBLIC, Routes(&[OWN, PUBLIC])], PUBLIC, Known, Kept),
             (&[AT_OWN, Routes(&[SECOND])], OWN, Known, Kept),

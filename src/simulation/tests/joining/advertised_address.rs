@@ -258,6 +258,33 @@ fn node_returns_to_regained_private_address() {
     }
 }
 
+/// Members that have moved to the public network can reach each other there, but the contact points
+/// say where the cluster belongs.
+#[test]
+fn cluster_returns_to_restarted_private_network() {
+    for contacts in [&PRIVATE[..], &PRIVATE[..1]] {
+        for_each_site(async |site| {
+            site.add_public_network();
+            let nodes = site.start_pair(Naming::Unnamed, contacts).await?;
+            // Stagger the nodes' outages in both directions, so that they get to meet in public.
+            for (gap, first, second) in [(0, 0, 1), (5, 0, 1), (5, 1, 0)] {
+                wait_until_whole(&nodes, PRIVATE).await?;
+                sleep(secs(9)).await;
+                site.network
+                    .remove_address(NAMES[first], ip(PRIVATE[first]));
+                sleep(secs(gap)).await;
+                site.network
+                    .remove_address(NAMES[second], ip(PRIVATE[second]));
+                sleep(secs(5)).await;
+                for (id, private) in NAMES.into_iter().zip(PRIVATE) {
+                    site.network.add_address(id, ip(private));
+                }
+            }
+            wait_until_whole(&nodes, PRIVATE).await
+        });
+    }
+}
+
 /// The first node has no contact point to confirm its address, and with UDP disabled there are no
 /// datagrams to confirm it either.
 #[test]
