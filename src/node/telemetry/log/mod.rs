@@ -45,6 +45,8 @@ macro_rules! log_at {
 pub(crate) struct NodeLog {
     /// Included in every event line, since one process can run several nodes.
     node: MemberId,
+    /// Whether one warning about UDP currently stands in for the per-member warnings.
+    is_udp_blocked: bool,
     limiter: LogLimiter<(Level, &'static str, RefusalCode)>,
     /// Limits each kind of line per member, so that a run of suspicions can't hide a death.
     member_limiter: LogLimiter<(Level, &'static str, MemberId)>,
@@ -59,6 +61,7 @@ impl NodeLog {
     pub(crate) fn new(node: MemberId) -> Self {
         Self {
             node,
+            is_udp_blocked: false,
             limiter: LogLimiter::new(),
             member_limiter: LogLimiter::new(),
             explained: BTreeSet::new(),
@@ -108,6 +111,21 @@ impl NodeLog {
             tracing::warn!(
                 %advertised,
                 "{addr} cannot reach this node because it advertises a loopback address; {remedy}"
+            );
+        }
+    }
+
+    /// Warns when UDP stops working with all members.
+    pub(crate) fn set_udp_blocked(&mut self, now: Timestamp, is_blocked: bool) {
+        let was_blocked = std::mem::replace(&mut self.is_udp_blocked, is_blocked);
+        if is_blocked
+            && !was_blocked
+            && self.allow(now, Level::WARN, "UDP is blocked", RefusalCode::Unspecified)
+        {
+            tracing::warn!(
+                node = %self.node,
+                "members are reachable over TCP but not UDP; check for a firewall on the cluster \
+                 port"
             );
         }
     }
@@ -175,6 +193,9 @@ impl NodeLog {
             return;
         }
         let mut details = event.details();
+        if self.is_udp_blocked && matches!(event, Event::UdpUnreachable(_)) {
+            details.severity = Severity::Debug;
+        }
         // Nodes that start together may form separate clusters until DNS lists all their addresses.
         if let Event::ClustersMerged { older, .. } = event
             && now < older.formed_at() + DNS_GRACE_PERIOD

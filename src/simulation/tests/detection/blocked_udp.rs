@@ -3,10 +3,14 @@
 
 use std::time::Duration;
 
+use tokio::time::sleep;
+
 use crate::engine::network::Network;
 use crate::engine::options::NetworkOptions;
 use crate::tests::{TEN_MS, formed, secs};
-use crate::{FaultEffect, FaultRule, IpProtocol, LinkSet, LossModel, NodeId, TranscriptEntry};
+use crate::{
+    FaultEffect, FaultRule, IpProtocol, LinkSet, LossModel, NodeId, TranscriptEntry, for_each_seed,
+};
 use phalanx_gossip::event::Event;
 use phalanx_test_support::seeds;
 
@@ -100,4 +104,32 @@ fn rolling_restart_is_not_blamed_on_a_firewall() {
         assert_eq!(firewall_warnings(&network), 0, "seed {seed}");
         assert_eq!(pairs_on_tcp(&network, &nodes), 0, "seed {seed}");
     }
+}
+
+#[test]
+fn firewall_on_all_paths_is_logged_once_per_node() {
+    for_each_seed(seeds(1..=5), async |network| {
+        let mut nodes = Vec::new();
+        for number in 1..=5 {
+            nodes.push(network.node(number).start().await?);
+        }
+        sleep(secs(3)).await;
+        let warnings = || {
+            network
+                .transcript()
+                .to_string()
+                .matches("but not UDP")
+                .count()
+        };
+        network.add_rule(on_udp(LinkSet::All, FaultEffect::Cut));
+        sleep(secs(8)).await;
+        assert_eq!(warnings(), 5, "each node should warn after five probes");
+        sleep(secs(25)).await;
+        assert_eq!(warnings(), 5, "no member should get a warning of its own");
+        for node in nodes {
+            let is_flagged = node.members()[1..].iter().all(|it| it.is_udp_unreachable());
+            assert!(is_flagged, "every path should still be marked as blocked");
+        }
+        Ok(())
+    });
 }
