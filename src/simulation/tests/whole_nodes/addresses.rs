@@ -113,6 +113,12 @@ impl AddressFaults {
         self.faults.is_empty()
     }
 
+    /// Returns `true` if a fault may have made some node change its address during `window`.
+    pub(super) fn may_move_nodes(&self, window: &Window) -> bool {
+        let mut spans = self.faults.iter().map(|(span, ..)| span);
+        spans.any(|span| overlaps(&(*span.start()..=*span.end() + REJOIN_TIME), window))
+    }
+
     /// Returns when the last fault ends.
     pub(super) fn healed_at(&self) -> Duration {
         let ends = self.faults.iter().map(|(window, ..)| *window.end());

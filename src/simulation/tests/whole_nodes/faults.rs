@@ -48,8 +48,13 @@ impl Faults {
     pub(super) fn new(steps: Vec<PlanStep>, setup: &Setup, lives: &[Life]) -> Self {
         let initial_cut = setup.initial_cut.as_ref().map(InitialCut::rule);
         let lost_host = setup.lasting.lost_host_rule(setup.members);
+        let outage = setup.network_outage.as_ref();
+        let outage = outage.map(|outage| outage.rule(setup.members));
         let mut faults = Self {
-            rules: initial_cut.into_iter().chain(lost_host).collect(),
+            rules: [initial_cut, lost_host, outage]
+                .into_iter()
+                .flatten()
+                .collect(),
             firewall: setup.lasting.firewall_rule(),
             warm_ups: setup.lasting.warm_ups(setup.members, lives),
             outages: setup.addresses.outages(lives),
@@ -80,6 +85,13 @@ impl Faults {
 
     /// Returns `true` if no fault affected either member or the link between them during `window`.
     pub(super) fn is_clean(&self, one: NodeId, other: NodeId, window: &Window) -> bool {
+        let mut warm_ups = self.warm_ups.iter();
+        self.is_clean_for_tcp(one, other, window)
+            && !warm_ups.any(|(span, node)| [one, other].contains(node) && overlaps(span, window))
+    }
+
+    /// Like [`Self::is_clean`], but makes no allowance for noticing a UDP firewall.
+    pub(super) fn is_clean_for_tcp(&self, one: NodeId, other: NodeId, window: &Window) -> bool {
         let on_link = self.rules.iter().filter(|(_, rule)| {
             one != other && (rule.links.contains(one, other) || rule.links.contains(other, one))
         });
@@ -87,8 +99,7 @@ impl Faults {
             .pauses
             .iter()
             .chain(&self.blackholes)
-            .chain(&self.outages)
-            .chain(&self.warm_ups);
+            .chain(&self.outages);
         let of_members = of_members.filter(|(_, node)| [one, other].contains(node));
         let mut spans = on_link.map(|it| &it.0).chain(of_members.map(|it| &it.0));
         let mut conflicts = self.key_conflicts.iter();
@@ -112,6 +123,14 @@ impl Faults {
             .filter(|(_, node)| [one, other].contains(node));
         let mut spans = on_link.map(|it| &it.0).chain(outages.map(|it| &it.0));
         spans.any(|span| overlaps(span, window))
+    }
+
+    /// Returns `true` if the link between two members was cut in either direction at any time
+    /// during `window`.
+    pub(super) fn is_interrupted(&self, one: NodeId, other: NodeId, window: &Window) -> bool {
+        self.rules.iter().any(|(span, rule)| {
+            overlaps(span, window) && (rule.blocks_all(one, other) || rule.blocks_all(other, one))
+        })
     }
 
     /// Returns `true` if a firewall dropped the member's connections during `window`.

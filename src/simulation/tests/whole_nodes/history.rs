@@ -87,6 +87,10 @@ pub(super) struct Life {
     /// When the program began to drain or leave.
     pub(super) retired_at: Duration,
     pub(super) leave: Option<Leave>,
+    /// The members that the node was connected to when the program called `Node::leave`.
+    pub(super) connected_at_leave: BTreeSet<NodeId>,
+    /// When the node finished announcing its leave.
+    pub(super) left_at: Duration,
     /// When the node stopped or was killed.
     pub(super) ended_at: Duration,
     /// The members in the node's live view, recorded at every change.
@@ -96,6 +100,9 @@ pub(super) struct Life {
     pub(super) records: Vec<(Duration, BTreeSet<LifeId>)>,
     /// The members that the node removed from its live view as dead, each with the time of removal.
     pub(super) deaths: Vec<(Duration, LifeId)>,
+    /// Every `MemberDied` event. Unlike `deaths`, this includes members that were draining or were
+    /// replaced by a newer generation.
+    pub(super) death_events: Vec<(Duration, LifeId)>,
     /// Each time the node blamed a firewall, and the member concerned.
     pub(super) firewall_warnings: Vec<(Duration, NodeId)>,
     /// The node's quorum status at each poll.
@@ -169,10 +176,13 @@ impl Life {
             started_at,
             retired_at: NEVER,
             leave: None,
+            connected_at_leave: BTreeSet::new(),
+            left_at: NEVER,
             ended_at: NEVER,
             views: Vec::new(),
             records: Vec::new(),
             deaths: Vec::new(),
+            death_events: Vec::new(),
             firewall_warnings: Vec::new(),
             quorum: Vec::new(),
             metadata_version: 0,

@@ -19,9 +19,8 @@ use phalanx_node::transport::Transport;
 pub(super) struct LastingFaults {
     /// A host that drops off the network for good, and when.
     pub(super) lost_host: Option<(NodeId, Duration)>,
-    /// The paths on which a firewall blocks UDP from the start of the run, and when the blocking
-    /// ends.
-    pub(super) blocked_udp: Option<(LinkSet, Duration)>,
+    /// The paths on which a firewall blocks UDP, and when it does so.
+    pub(super) blocked_udp: Option<(LinkSet, Window)>,
 }
 
 impl LastingFaults {
@@ -44,7 +43,10 @@ impl LastingFaults {
                 _ => LinkSet::All,
             };
             let opens_at = rng.up_to(CHAOS_DURATION);
-            faults.blocked_udp = Some((links, pick(rng, &[opens_at, NEVER, NEVER])));
+            let opens_at = pick(rng, &[opens_at, NEVER, NEVER]);
+            let closes_at = rng.up_to(opens_at.min(CHAOS_DURATION) / 2);
+            let closes_at = pick(rng, &[closes_at, Duration::ZERO, Duration::ZERO]);
+            faults.blocked_udp = Some((links, closes_at..=opens_at));
         }
         faults
     }
@@ -61,27 +63,28 @@ impl LastingFaults {
     }
 
     pub(super) fn firewall_rule(&self) -> Option<(Window, FaultRule)> {
-        let (links, opens_at) = self.blocked_udp.clone()?;
+        let (links, window) = self.blocked_udp.clone()?;
         let rule = FaultRule {
             links,
             protocol: Some(IpProtocol::Udp),
             effect: FaultEffect::Cut,
         };
-        Some((Duration::ZERO..=opens_at, rule))
+        Some((window, rule))
     }
 
     /// Returns the periods during which members may not have noticed the firewall yet. Outside
     /// these periods, the firewall is no excuse for breaking a promise.
     pub(super) fn warm_ups(&self, members: u32, lives: &[Life]) -> Vec<(Window, NodeId)> {
-        let Some((_, opens_at)) = self.blocked_udp else {
+        let Some((_, closed)) = &self.blocked_udp else {
             return Vec::new();
         };
         let two_probe_rounds = secs(2) * (members - 1);
         let warm_up = |life: &Life| {
-            let noticed_at = opens_at.min(life.started_at + two_probe_rounds);
-            (life.started_at..=noticed_at, life.id.member)
+            let since = life.started_at.max(*closed.start());
+            let noticed_at = (since + two_probe_rounds).min(*closed.end());
+            (since..=noticed_at, life.id.member)
         };
-        let behind_firewall = lives.iter().filter(|life| life.started_at < opens_at);
+        let behind_firewall = lives.iter().filter(|life| life.started_at < *closed.end());
         behind_firewall.map(warm_up).collect()
     }
 

@@ -128,6 +128,11 @@ impl Member {
         if is_restart && setup.restarts_with_new_key {
             cluster.certificates.lock().renew(id);
         }
+        let builder = if setup.with_initial_metadata.contains(&id) {
+            builder.metadata("key-0", "initial")
+        } else {
+            builder
+        };
         let mut config = builder
             .voters(setup.voters().map(name))
             .transport(setup.transport)
@@ -295,6 +300,10 @@ impl Member {
             has_timed_out: false,
         };
         self.record(|life| life.leave = Some(leave));
+        let connections = self.node.connections();
+        let with_gossip = connections.iter().filter(|it| !it.has_messages);
+        let connected = with_gossip.map(|it| number(&it.member)).collect();
+        self.record(|life| life.connected_at_leave = connected);
         let reason = self.node.leave(timeout).await;
         leave.has_timed_out = matches!(reason, StopReason::LeaveTimedOut { .. });
         leave.has_returned = true;
@@ -337,18 +346,32 @@ impl Member {
     async fn record_events(&self) {
         let mut events = self.node.events();
         while let Some(item) = events.next().await {
-            if let StreamItem::Event(Event::UdpUnreachable(id)) = &item {
-                let now = self.cluster.network.elapsed();
-                self.record(|life| life.firewall_warnings.push((now, number(id))));
-            }
-            if let StreamItem::Event(Event::MetadataChanged { id, version, .. }) = item
-                && let Some(member) = self.node.member(&id)
-            {
-                let owner = LifeId {
-                    member: number(&id),
-                    generation: member.record().generation,
-                };
-                self.record(|life| life.metadata_seen.insert(owner, version));
+            let StreamItem::Event(event) = item else {
+                continue;
+            };
+            let now = self.cluster.network.elapsed();
+            match event {
+                Event::LeaveFinished { .. } => self.record(|life| life.left_at = now),
+                Event::MemberDied { record, .. } => {
+                    let dead = LifeId {
+                        member: number(&record.id),
+                        generation: record.generation,
+                    };
+                    self.record(|life| life.death_events.push((now, dead)));
+                }
+                Event::MetadataChanged { id, version, .. } => {
+                    if let Some(member) = self.node.member(&id) {
+                        let owner = LifeId {
+                            member: number(&id),
+                            generation: member.record().generation,
+                        };
+                        self.record(|life| life.metadata_seen.insert(owner, version));
+                    }
+                }
+                Event::UdpUnreachable(id) => {
+                    self.record(|life| life.firewall_warnings.push((now, number(&id))));
+                }
+                _ => {}
             }
         }
     }

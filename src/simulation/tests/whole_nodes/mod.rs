@@ -14,8 +14,10 @@
 //! | `addresses` | address and DNS faults |
 //! | `initial_cut` | a link that is broken from the start |
 //! | `lasting` | hosts that never return, and firewalls that block UDP |
+//! | `network_outage` | a short outage of the whole network |
 //! | `faults` | the true state of the network |
 //! | `promises` | checks the history against each promise |
+//! | `removals` | checks that members only leave a live view with cause |
 //! | `lost_work` | checks that a leave only reports lost work with cause |
 //! | `recovery` | checks that the cluster recovers after the faults |
 //! | `regressions` | runs that once exposed a bug |
@@ -31,10 +33,12 @@ mod initial_cut;
 mod lasting;
 mod lost_work;
 mod member;
+mod network_outage;
 mod payload;
 mod promises;
 mod recovery;
 mod regressions;
+mod removals;
 mod setup;
 mod workload;
 
@@ -109,7 +113,9 @@ impl Cluster {
         let cut = self.setup.initial_cut.as_ref().map(|cut| cut.until);
         let chaos = self.network.chaos_healed_at();
         let loss = self.setup.lasting.lost_host.map(|(_, at)| at);
-        chaos.max(addresses).max(cut.max(loss).unwrap_or_default())
+        let outage = self.setup.network_outage.as_ref().map(|it| *it.0.end());
+        let others = [cut, loss, outage].into_iter().flatten();
+        others.fold(chaos.max(addresses), Duration::max)
     }
 
     fn count(&self, work: Work) {
@@ -194,7 +200,10 @@ async fn run(network: Testbed, setup: Setup, faults: Option<&str>) -> TestResult
     let cut = initial_cut.map(|cut| cut.run(&network, cluster.setup.members));
     let lasting = &cluster.setup.lasting;
     let lasting_faults = lasting.run(&network, cluster.setup.members);
-    tokio::join!(biased; address_faults, OptionFuture::from(cut), lasting_faults, chaos).3?;
+    let outage = cluster.setup.network_outage.as_ref();
+    let outage = OptionFuture::from(outage.map(|it| it.run(&network, cluster.setup.members)));
+    tokio::join!(biased; address_faults, OptionFuture::from(cut), lasting_faults, outage, chaos)
+        .4?;
 
     let mut verdicts = Verdicts::default();
     let violation = |checked: TestResult<()>| checked.err().map(|error| error.to_string());

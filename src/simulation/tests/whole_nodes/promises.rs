@@ -21,7 +21,7 @@ pub(super) const DETECTION_TIME: Duration = secs(15);
 /// How long a refutation takes to reach every healthy member.
 const GOSSIP_TIME: Duration = secs(3);
 /// How long a fault can still excuse failures after it has ended.
-const SETTLE_TIME: Duration = secs(15);
+pub(super) const SETTLE_TIME: Duration = secs(15);
 /// How long a path must have been working before requests and quorum probes are expected to
 /// succeed.
 const PATH_TIME: Duration = secs(5);
@@ -33,7 +33,7 @@ const REQUEST_TIME: Duration = secs(2);
 /// How long a node may keep reporting `Majority` after being isolated.
 const STALE_MAJORITY_MAX: Duration = Duration::from_millis(4_500);
 /// How long a leaving node's last messages and its leave announcement may take to reach a member.
-const LEAVE_TIME: Duration = secs(2);
+pub(super) const LEAVE_TIME: Duration = secs(2);
 const VIEW_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -42,6 +42,7 @@ pub(super) enum Promise {
     DeafMemberIsRemoved,
     ReachableMemberStaysAlive,
     RelayedMemberStaysAlive,
+    RemovalHasCause,
     FirewallWarningIsTrue,
     OutcomeIsTrue,
     RequestSucceeds,
@@ -52,17 +53,19 @@ pub(super) enum Promise {
     LeaveDeliversMessages,
     LeaveDeliversMetadata,
     LeavingMemberIsRemoved,
+    LeaveIsNotReportedAsDeath,
     LostWorkHasCause,
     ClusterRecovers,
     NothingIsLeftOver,
 }
 
 impl Promise {
-    pub(super) const ALL: [Self; 17] = [
+    pub(super) const ALL: [Self; 19] = [
         Self::SilentMemberIsRemoved,
         Self::DeafMemberIsRemoved,
         Self::ReachableMemberStaysAlive,
         Self::RelayedMemberStaysAlive,
+        Self::RemovalHasCause,
         Self::FirewallWarningIsTrue,
         Self::OutcomeIsTrue,
         Self::RequestSucceeds,
@@ -73,6 +76,7 @@ impl Promise {
         Self::LeaveDeliversMessages,
         Self::LeaveDeliversMetadata,
         Self::LeavingMemberIsRemoved,
+        Self::LeaveIsNotReportedAsDeath,
         Self::LostWorkHasCause,
         Self::ClusterRecovers,
         Self::NothingIsLeftOver,
@@ -116,12 +120,14 @@ impl Run<'_> {
             self.check_removal(life, verdicts);
             self.check_returns(life, verdicts);
             self.check_deaths(life, verdicts);
+            self.check_removal_causes(life, verdicts);
             self.check_firewall_warnings(life, verdicts);
             self.check_minorities(life, verdicts);
         }
         for (index, life) in self.history.lives.iter().enumerate() {
             if let Some(leave) = life.leave.filter(|leave| leave.has_returned) {
                 self.check_leave(index, leave, verdicts);
+                self.check_leave_reports(life, leave, verdicts);
                 verdicts.record(Promise::LostWorkHasCause, self.false_report(life, leave));
             }
         }
@@ -230,12 +236,16 @@ impl Run<'_> {
     }
 
     /// Checks that a node only blames a firewall if its datagrams really were being dropped.
+    ///
+    /// A cut is no excuse by itself. It can, however, supply the last of the five TCP-only probes,
+    /// since TCP retransmits the ping once the cut ends.
     fn check_firewall_warnings(&self, life: &Life, verdicts: &mut Verdicts) {
         for (at, peer) in &life.firewall_warnings {
             let window = before(*at, PATH_TIME);
-            let has_cause = self
-                .faults
-                .loses_only_datagrams(life.id.member, *peer, &window);
+            let (faults, member) = (&self.faults, life.id.member);
+            let has_cause = faults.loses_only_datagrams(member, *peer, &window)
+                || faults.is_interrupted(member, *peer, &window)
+                    && faults.loses_only_datagrams(member, *peer, &(life.started_at..=*at));
             let violation = (!has_cause)
                 .then(|| format!("{life} blames a firewall for {} at {at:?}", name(*peer)));
             verdicts.record(Promise::FirewallWarningIsTrue, violation);

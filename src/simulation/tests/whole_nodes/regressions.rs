@@ -10,6 +10,8 @@ use super::addresses::Kind::{
     ExtraAddress, LostAddress, MissingAnswer, StaleAnswer, WildcardAnswer,
 };
 use super::faults::Window;
+use super::history::NEVER;
+use super::initial_cut::InitialCut;
 use super::lasting::LastingFaults;
 use super::setup::Activity::{
     Broadcast, ContactPoints, DrainAndLeave, FastMetadata, Leave, Metadata, OneWayMessage, Renewal,
@@ -19,7 +21,7 @@ use super::setup::Security::{OwnCertificates, Plaintext, SharedCertificates};
 use super::setup::Setup;
 use super::{Promise, keeps_promises, run, secs};
 use crate::scenario::FaultMix;
-use crate::{NodeId, for_each_seed};
+use crate::{FaultEffect, LinkSet, NodeId, for_each_seed};
 use phalanx_node::transport::Transport::{Quic, Tcp};
 
 const DEAF_SEED: u64 = 168;
@@ -52,6 +54,8 @@ fn base() -> Setup {
         addresses: AddressFaults::default(),
         initial_cut: None,
         lasting: LastingFaults::default(),
+        network_outage: None,
+        with_initial_metadata: Vec::new(),
         has_two_releases: false,
     }
 }
@@ -565,6 +569,123 @@ fn regressions() -> Vec<Regression> {
             },
             faults: "[{at: 4s 941ms, cut: {a: [n2, n4, n5], b: n1}, for: 20s 240ms}, \
                       {at: 6s 710ms, for: 19s 84ms, isolate: n5}]",
+        },
+        // The checker overlooked that a one-way cut drops datagrams too, and can supply the last
+        // TCP-only probe after a firewall has opened.
+        Regression {
+            seed: 70211,
+            setup: Setup {
+                has_identity_rule: false,
+                is_wan: true,
+                workload: vec![
+                    Broadcast,
+                    ContactPoints,
+                    DrainAndLeave,
+                    FastMetadata,
+                    Metadata,
+                    Request,
+                ],
+                lasting: LastingFaults {
+                    lost_host: None,
+                    blocked_udp: Some((LinkSet::All, micros(0, 10_885_455))),
+                },
+                has_two_releases: true,
+                ..base()
+            },
+            faults: "[{at: 4s 339ms, for: 10s 135ms, oneway: {from: n1}}, \
+                      {at: 9s 195ms, for: 7s 248ms, oneway: {from: n3}}, \
+                      {at: 13s 516ms, for: 1s 827ms, oneway: {from: n3}}, \
+                      {at: 18s 710ms, for: 4s 429ms, oneway: {from: n1}}, \
+                      {at: 20s 629ms, crash: n2, for: 6s 804ms}, \
+                      {at: 26s 239ms, for: 3s 150ms, oneway: {from: n3}}, \
+                      {at: 26s 889ms, crash: n3, for: 3s 649ms}, \
+                      {at: 27s 891ms, for: 1s 530ms, oneway: {from: n3}}]",
+        },
+        // Pauses and cuts had raised the local health score so far that a lost host went unnoticed.
+        Regression {
+            seed: 70259,
+            setup: Setup {
+                transport: Quic,
+                security: OwnCertificates,
+                has_udp: false,
+                workload: vec![
+                    Broadcast,
+                    ContactPoints,
+                    DrainAndLeave,
+                    FastMetadata,
+                    Metadata,
+                    Renewal,
+                    Request,
+                    Stream,
+                ],
+                lasting: LastingFaults {
+                    lost_host: Some((NodeId(1), Duration::from_micros(16_768_845))),
+                    blocked_udp: None,
+                },
+                ..base()
+            },
+            faults: "[{at: 3s 412ms, for: 3s 177ms, reject: {a: n2, b: n3}}, \
+                      {at: 7s 23ms, for: 2s 844ms, pause: n2}, \
+                      {at: 9s 636ms, cut: {a: n3, b: n2}, for: 1s 213ms}, \
+                      {at: 13s 406ms, for: 4s 303ms, pause: n1}, \
+                      {at: 13s 715ms, for: 1s 459ms, reject: {a: n2, b: n3}}, \
+                      {at: 17s 556ms, for: 3s 359ms, reject: {a: n3, b: n1}}, \
+                      {at: 20s 846ms, cut: {a: n2, b: n3}, for: 3s 465ms}, \
+                      {at: 24s 731ms, for: 4s 26ms, pause: n1}, \
+                      {at: 27s 842ms, cut: {a: n1, b: n3}, for: 1s 363ms}]",
+        },
+        // The same, after one-way cuts behind a UDP firewall.
+        Regression {
+            seed: 70841,
+            setup: Setup {
+                security: OwnCertificates,
+                workload: vec![ContactPoints, Renewal, Request],
+                lasting: LastingFaults {
+                    lost_host: Some((NodeId(0), Duration::from_micros(11_993_393))),
+                    blocked_udp: Some((LinkSet::Into(NodeId(1).into()), secs(0)..=NEVER)),
+                },
+                has_two_releases: true,
+                ..base()
+            },
+            faults: "[{at: 5s 876ms, for: 10s 68ms, oneway: {from: n2, to: n3}}, \
+                      {at: 6s 185ms, for: 8s 827ms, oneway: {from: n3, to: n2}}, \
+                      {at: 15s 412ms, for: 6s 260ms, oneway: {from: n3, to: n1}}, \
+                      {at: 20s 857ms, for: 7s 768ms, oneway: {from: n1, to: n3}}, \
+                      {at: 25s 716ms, for: 4s 186ms, oneway: {from: n1, to: n2}}]",
+        },
+        // The same, for a member that restarted with a new key during heavy packet loss.
+        Regression {
+            seed: 71027,
+            setup: Setup {
+                transport: Quic,
+                security: OwnCertificates,
+                has_identity_rule: false,
+                restarts_with_new_key: true,
+                workload: vec![
+                    Broadcast,
+                    DrainAndLeave,
+                    FastMetadata,
+                    Metadata,
+                    OneWayMessage,
+                    Renewal,
+                    Request,
+                ],
+                initial_cut: Some(InitialCut {
+                    ends: [NodeId(1), NodeId(0)],
+                    effect: FaultEffect::Cut,
+                    until: Duration::from_millis(22_942),
+                }),
+                has_two_releases: true,
+                ..base()
+            },
+            faults: "[{at: 1s 181ms, for: 4s 228ms, link: {loss: 34%}}, \
+                      {at: 5s 986ms, blackhole: n3}, \
+                      {at: 9s 300ms, for: 7s 434ms, isolate: n1}, \
+                      {at: 14s 719ms, for: 11s 919ms, link: {loss: 47%}}, \
+                      {at: 22s 64ms, blackhole: n3}, \
+                      {at: 23s 261ms, cut: {a: n1, b: n3}, for: 4s 548ms}, \
+                      {at: 23s 261ms, restart: {down: 0s, nodes: n1}}, \
+                      {at: 30s 774ms, cut: {a: n2, b: n1}, for: 223ms}]",
         },
     ]
 }

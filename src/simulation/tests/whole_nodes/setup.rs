@@ -10,6 +10,7 @@ use std::time::Duration;
 use super::addresses::AddressFaults;
 use super::initial_cut::InitialCut;
 use super::lasting::LastingFaults;
+use super::network_outage::NetworkOutage;
 use super::{name, secs};
 use crate::model::rng::SimRng;
 use crate::scenario::{FaultKind, FaultMix};
@@ -55,6 +56,9 @@ pub(super) struct Setup {
     pub(super) addresses: AddressFaults,
     pub(super) initial_cut: Option<InitialCut>,
     pub(super) lasting: LastingFaults,
+    pub(super) network_outage: Option<NetworkOutage>,
+    /// The members that start with metadata. The rest have none until the workload sets a key.
+    pub(super) with_initial_metadata: Vec<NodeId>,
     /// Whether each node randomly runs either the current or the next release when it starts.
     pub(super) has_two_releases: bool,
 }
@@ -144,6 +148,8 @@ impl Setup {
             addresses: AddressFaults::default(),
             initial_cut: None,
             lasting: LastingFaults::default(),
+            network_outage: None,
+            with_initial_metadata: Vec::new(),
             has_two_releases: rng.below(2) == 0,
         };
         setup.addresses = AddressFaults::draw(seed, members, setup.has_names);
@@ -156,6 +162,9 @@ impl Setup {
         }
         setup.initial_cut = (rng.below(4) == 0).then(|| InitialCut::draw(rng, members));
         setup.lasting = LastingFaults::draw(seed, &setup);
+        setup.network_outage = NetworkOutage::draw(seed, &setup);
+        let rng = &mut SimRng::new(seed, "initial metadata");
+        setup.with_initial_metadata = setup.nodes().filter(|_| rng.below(3) == 0).collect();
         setup
     }
 
