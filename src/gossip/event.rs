@@ -29,10 +29,10 @@ macro_rules! events {
         /// Something that happened to this node or its cluster.
         ///
         /// Each member's events follow the pattern `MemberJoined (MemberSuspected MemberRefuted)*
-        /// MemberSuspected? (MemberLeft | MemberDied) MemberJoined
-        /// …`, although `MemberUpdated` and the two UDP events can occur at any point while the
-        /// member is live. No death or return is ever omitted, so you can track which members are
-        /// live by applying the events in order.
+        /// MemberSuspected? (MemberLeft | MemberDied MemberLeft?) MemberJoined …`, although
+        /// `MemberUpdated` and the two UDP events can occur at any point while the member is live.
+        /// No death or return is ever omitted, so you can track which members are live by applying
+        /// the events in order.
         ///
         /// # Examples
         ///
@@ -138,7 +138,7 @@ events! {
     /// A member joined or was first discovered. If it has metadata, it enters the live view only
     /// after `MetadataChanged`.
     MemberJoined(MemberRecord),
-    /// A member left the cluster.
+    /// A member left the cluster. This can follow `MemberDied` if the news was delayed.
     MemberLeft(MemberRecord),
     /// A suspected member proved that it is alive.
     MemberRefuted(MemberRecord),

@@ -344,7 +344,7 @@ impl SwimCluster {
                     };
                     self.schedule(delay, NetworkEvent::Port { from, check, state });
                 }
-                SwimAction::Event(event) | SwimAction::MetadataUpdated(event) => {
+                SwimAction::Event(event) | SwimAction::MinorUpdate(event) => {
                     self.record_event(from, event)
                 }
                 SwimAction::FallbackProbe { to, probe, .. } => {
@@ -442,7 +442,7 @@ impl SwimCluster {
             Event::MemberDied { record, .. } => {
                 (record, was.is_some_and(MemberState::is_live), Dead)
             }
-            Event::MemberLeft(record) => (record, was.is_some_and(MemberState::is_live), Left),
+            Event::MemberLeft(record) => (record, was.is_some_and(|was| was != Left), Left),
             _ => {
                 self.events.push((self.now, node, event));
                 return;

@@ -58,7 +58,7 @@ fn same_incarnation_updates_follow_state_precedence() {
                 "{offered} over {current}"
             );
             let reported = events(&mut swim).len();
-            let changes = usize::from(expected > current && current.is_live());
+            let changes = usize::from(expected > current);
             assert_eq!(reported, changes, "events of {offered} over {current}");
         }
     }
@@ -130,6 +130,27 @@ fn refutation_cancels_suspicion_timer() {
     gossip(&mut swim, update(MemberState::Alive, 1, 2));
     assert_eq!(events(&mut swim), [Event::MemberRefuted(record("a", 1, 2))]);
     assert_eq!(swim.view.suspicions.next_timeout(), None);
+}
+
+#[test]
+fn refutation_of_unshared_suspicion_is_not_reported() {
+    let mut swim = swim_with_member_in(MemberState::Alive);
+    gossip(&mut swim, update(MemberState::Alive, 1, 2));
+    let update = Event::MemberUpdated(record("a", 1, 2));
+    assert_eq!(drain(&mut swim), [SwimAction::MinorUpdate(update)]);
+}
+
+#[test]
+fn dead_member_that_leaves_is_reported() {
+    for (generation, incarnation) in [(1, 2), (2, 0)] {
+        let mut swim = swim_with_member_in(MemberState::Dead);
+        gossip(
+            &mut swim,
+            update(MemberState::Left, generation, incarnation),
+        );
+        let record = left("a", generation, incarnation);
+        assert_eq!(events(&mut swim), [Event::MemberLeft(record)]);
+    }
 }
 
 #[test]
