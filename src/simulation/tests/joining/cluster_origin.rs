@@ -2,6 +2,7 @@
 //! and merge only if a node has contact points in both.
 
 use crate::tests::*;
+use phalanx_test_support::quick_or_full;
 use std::net::SocketAddr;
 
 fn addr(number: u32) -> SocketAddr {
@@ -91,6 +92,8 @@ fn lone_node_at_reused_address_stays_separate() {
 #[test]
 fn contact_points_in_both_clusters_merge_them() {
     let (mut network, nodes) = two_clusters();
+    // The clusters formed at the same moment, so for a minute they could pass for a single one.
+    network.run_for(secs(60)).unwrap();
     let bridge = add(&mut network, 5, &[3, 0]);
     network.take_events(bridge);
     network.start(bridge);
@@ -100,4 +103,32 @@ fn contact_points_in_both_clusters_merge_them() {
     let nodes = network.nodes();
     let counts = count_events(&mut network, &nodes, "ClustersMerged");
     assert!(counts.iter().sum::<usize>() >= 2, "{counts:?}");
+}
+
+/// Each node lists the earlier ones as contact points, so several of them found a cluster at once.
+/// The last node joins while their origins may still disagree.
+#[test]
+fn nodes_starting_together_report_no_merge() {
+    for count in [3, 5] {
+        for seed in 1..=quick_or_full(10, 200) {
+            let mut network = Network::new(NetworkOptions::default(), seed);
+            for number in 0..=count {
+                if number == count {
+                    network.run_for(secs(6)).unwrap();
+                }
+                let node = add(&mut network, number, &Vec::from_iter(0..number));
+                network.take_events(node);
+                network.start(node);
+            }
+            network.run_for(secs(30)).unwrap();
+            let nodes = network.nodes();
+            let merges: usize = count_events(&mut network, &nodes, "ClustersMerged")
+                .iter()
+                .sum();
+            assert_eq!(
+                merges, 0,
+                "{count} nodes, seed {seed}: no merge should be reported"
+            );
+        }
+    }
 }
