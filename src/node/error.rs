@@ -137,8 +137,8 @@ pub enum ConfigFieldError {
     },
     /// The address is IPv4 but the node only listens on IPv6, or vice versa.
     #[error(
-        "other nodes cannot reach {ip} because this node listens on {bound}. Set host to `::` \
-         (bind_host in Rust) to accept both IPv4 and IPv6"
+        "other nodes cannot reach {ip} because this node listens on {bound}. Set host to `::` to \
+         accept both IPv4 and IPv6"
     )]
     AddressFamilyMismatch {
         /// The address that can't be reached.
@@ -429,8 +429,8 @@ pub enum ReloadError {
     /// received their new files yet. To apply the change anyway, restart the node.
     #[error(
         "reload rejected because this node would no longer trust any of the {members} members. \
-         Until all nodes have the new files, keep the old peerIdentity (peer_identity in Rust) \
-         rules alongside the new ones, and avoid --no-overlap (reload_tls_without_overlap in Rust)"
+         Until all nodes have the new files, keep the old peerIdentity rules alongside the new \
+         ones, and avoid --no-overlap"
     )]
     #[non_exhaustive]
     WouldDistrustAllMembers {

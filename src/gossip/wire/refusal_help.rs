@@ -92,7 +92,7 @@ const fn row(code: RefusalCode) -> (&'static str, &'static str, Option<&'static 
         ),
         RefusalCode::SecurityMismatch => (
             "only one side has TLS enabled",
-            "set security.enabled (tls in Rust) to the same value on every node, using \
+            "set security.enabled to the same value on every node, using \
              ZEEBE_BROKER_NETWORK_SECURITY_ENABLED or ZEEBE_GATEWAY_CLUSTER_SECURITY_ENABLED",
             CONFIG,
         ),
@@ -103,25 +103,23 @@ const fn row(code: RefusalCode) -> (&'static str, &'static str, Option<&'static 
         ),
         RefusalCode::ClusterNameMismatch => (
             "the nodes have different cluster names",
-            "check clusterName (cluster_name in Rust) and the contact points on both nodes",
+            "check clusterName and the contact points on both nodes",
             CONFIG,
         ),
         RefusalCode::ClusterIdMismatch => (
             "the nodes have different cluster ids",
-            "check clusterId (cluster_id in Rust) and the contact points on both nodes",
+            "check clusterId and the contact points on both nodes",
             CONFIG,
         ),
         RefusalCode::MemberIdInUse => (
             "the member id is in use at another address or with another key",
-            "give each node a unique nodeId or memberId (member_id in Rust), or stop the other \
-             node",
+            "give each node a unique nodeId or memberId, or stop the other node",
             None,
         ),
         RefusalCode::DialBackFailed => (
             "the contact point cannot reach the joining node's advertised address",
-            "correct the joining node's advertisedHost (advertised_host in Rust). If a service \
-             mesh blocks the dial-back, set security.dialBack (dial_back in Rust) to off \
-             everywhere",
+            "correct the joining node's advertisedHost. If a service mesh blocks the dial-back, \
+             set security.dialBack to off everywhere",
             CONFIG,
         ),
         RefusalCode::ConnectionNotBound => (
@@ -173,15 +171,13 @@ const fn row(code: RefusalCode) -> (&'static str, &'static str, Option<&'static 
         ),
         RefusalCode::NameMismatch => (
             "a certificate lacks the expected name",
-            "with a public CA, list all node names in peerIdentity.dns (peer_identity.dns in \
-             Rust). Otherwise, reissue it for the dialed host, or set advertisedHost \
-             (advertised_host in Rust) to one of its names",
+            "with a public CA, list all node names in peerIdentity.dns. Otherwise, reissue it for \
+             the dialed host, or set advertisedHost to one of its names",
             CHAIN,
         ),
         RefusalCode::CertificateRejected => (
             "one node rejected the other's certificate",
-            "check the refusing node's log. Often the certificate matches no peerIdentity \
-             (peer_identity in Rust) rule",
+            "check the refusing node's log. Often the certificate matches no peerIdentity rule",
             CHAIN,
         ),
         RefusalCode::HandshakeFailed => (
@@ -254,7 +250,7 @@ const fn row(code: RefusalCode) -> (&'static str, &'static str, Option<&'static 
         RefusalCode::BadCertificate => ("a certificate could not be parsed", "reissue it", CHAIN),
         RefusalCode::CertificateRequired => (
             "a node connected without a certificate",
-            "check that node's certificateChainPath (certificate_chain in Rust)",
+            "check that node's certificateChainPath",
             None,
         ),
         RefusalCode::NameConstraint => (
@@ -284,34 +280,33 @@ const fn row(code: RefusalCode) -> (&'static str, &'static str, Option<&'static 
             None,
         ),
         RefusalCode::IdentityMismatch => (
-            "a certificate matches no peerIdentity (peer_identity in Rust) rule",
+            "a certificate matches no peerIdentity rule",
             "add a rule, or reissue it with a matching name. The refusing node logs the names and \
              rules",
             CHAIN,
         ),
         RefusalCode::TokenMismatch => (
             "the nodes have different join tokens",
-            "set the same cluster.token or cluster.tokenFile (token in Rust) on every node, e.g. \
-             via ZEEBE_BROKER_CLUSTER_TOKENFILE or ZEEBE_GATEWAY_CLUSTER_TOKENFILE",
+            "set the same cluster.token or cluster.tokenFile on every node, e.g. via \
+             ZEEBE_BROKER_CLUSTER_TOKENFILE or ZEEBE_GATEWAY_CLUSTER_TOKENFILE",
             None,
         ),
         RefusalCode::TokenRequired => (
             "only one side has a join token",
-            "set the same cluster.token or cluster.tokenFile (token in Rust) on all nodes or none, \
-             e.g. via ZEEBE_BROKER_CLUSTER_TOKENFILE or ZEEBE_GATEWAY_CLUSTER_TOKENFILE",
+            "set the same cluster.token or cluster.tokenFile on all nodes or none, e.g. via \
+             ZEEBE_BROKER_CLUSTER_TOKENFILE or ZEEBE_GATEWAY_CLUSTER_TOKENFILE",
             None,
         ),
         RefusalCode::PostQuantumRequired => (
             "one node requires post-quantum key exchange, which the other doesn't support",
-            "enable X25519MLKEM768 on every node, or disable security.requirePostQuantum \
-             (require_post_quantum in Rust)",
+            "enable X25519MLKEM768 on every node, or disable security.requirePostQuantum",
             None,
         ),
         RefusalCode::IdNotFreeYet => (
             "a member with another key holds this id and is still considered live",
             "the node will join once that member is declared dead. To avoid the wait, stop nodes \
-             gracefully, keep private keys across restarts, or add a peerIdentity (peer_identity \
-             in Rust) rule with {memberId}",
+             gracefully, keep private keys across restarts, or add a peerIdentity rule with \
+             {memberId}",
             None,
         ),
         RefusalCode::CertificateRevoked => (

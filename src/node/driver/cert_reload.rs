@@ -208,8 +208,7 @@ impl CertReloader {
                     %members, %authorities, %ends,
                     "some members still depend on old CAs. To keep them, issue them new \
                      certificates or add their CA back to {file}. To expel them now, run `phalanx \
-                     certs reload --no-overlap` (reload_tls_without_overlap in Rust) on every \
-                     remaining node"
+                     certs reload --no-overlap` on every remaining node"
                 );
             }
             let has_changed = shared.rotation().as_mut()?.apply_review(review, now);

@@ -398,9 +398,7 @@ async fn load_tls(
     tls.check_not_revoked().map_err(CertLoadError::unusable)?;
     warnings.extend(tls_warnings.iter().map(ToString::to_string));
     if !files.peer_identity.binds_ids() {
-        tracing::info!(
-            "any trusted peer can claim a free id; see peerIdentity (peer_identity in Rust)"
-        );
+        tracing::info!("any trusted peer can claim a free id; see peerIdentity");
     }
     Ok((Some(clock.with_runtime(&tls)), Some(contents)))
 }

@@ -59,7 +59,7 @@ impl QuorumPublisher {
         self.warned.get_or_init(|| {
             tracing::warn!(
                 "cannot determine quorum because no voters are configured; set clusterSize or \
-                     voters (NodeBuilder::voters in Rust)"
+                 voters"
             );
         });
     }

@@ -360,8 +360,8 @@ impl CertLoadErrorKind {
             }
             Self::BadText => "set the variable to the file's entire contents",
             Self::EncryptedKey => {
-                "set privateKeyPassword or privateKeyPasswordFile (passphrase in Rust), or pass \
-                 the command's password file option"
+                "set privateKeyPassword or privateKeyPasswordFile, or pass the command's password \
+                 file option"
             }
             Self::ExposedKey { .. } => PERMISSIONS_HINT,
             Self::IsDirectory => {
@@ -380,8 +380,8 @@ impl CertLoadErrorKind {
             }
             Self::NoSystemRoots { .. } => "install them, or add the cluster's CA to the chain file",
             Self::SystemRootsWithoutContactPoints => {
-                "set peerIdentity (peer_identity in Rust) or initialContactPoints (contact_hosts \
-                 in Rust), or add the cluster's CA to the chain file"
+                "set peerIdentity or initialContactPoints, or add the cluster's CA to the chain \
+                 file"
             }
             Self::UnsupportedKey { .. } => {
                 "use an RSA (2048 to 8192 bits), P-256, P-384, P-521 or Ed25519 key"
@@ -413,7 +413,7 @@ pub(crate) const fn own_certificate_remedy(cause: &VerifyError) -> Option<&'stat
     Some(match cause {
         VerifyError::Unsupported { .. } => {
             "if all nodes share this certificate, you can add it to trustedCertificatesPath \
-             (trusted_certificates in Rust) instead"
+             instead"
         }
         VerifyError::Expired { .. } => "renew the certificate, or correct the clock if it is wrong",
         VerifyError::HostMismatch { .. } => {

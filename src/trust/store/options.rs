@@ -46,7 +46,7 @@ pub struct TlsConfig {
     /// A PKCS#12 file to use instead of separate chain and key files.
     pub key_store: Option<KeyStore>,
     /// The passphrase for the private key, if it is encrypted.
-    #[doc(alias = "privateKeyPassword")]
+    #[doc(alias = "privateKeyPassword", alias = "privateKeyPasswordFile")]
     pub passphrase: Option<Passphrase>,
     /// What to do if other users can access the private key file.
     #[doc(alias = "filePermissions")]
@@ -63,11 +63,13 @@ pub struct TlsConfig {
     #[doc(alias = "revokedCertificatesPath")]
     pub revoked_certificates: Option<PathBuf>,
     /// Whether to trust the system's root CAs.
+    #[doc(alias = "systemRoots")]
     pub system_roots: SystemRoots,
     /// The hosts of the configured contact points, without ports.
     ///
     /// Unless `peer_identity` contains rules, publicly trusted certificates are accepted only if
     /// they cover one of these hosts.
+    #[doc(alias = "initialContactPoints")]
     pub contact_hosts: Vec<String>,
     /// Rules that restrict which trusted certificates may join, and under which member ids.
     #[doc(alias = "peerIdentity")]
@@ -75,6 +77,7 @@ pub struct TlsConfig {
     /// Whether to request client certificates (mutual TLS) during the handshake.
     pub client_auth: ClientAuth,
     /// Whether connections must use a hybrid post-quantum key exchange with ML-KEM.
+    #[doc(alias = "requirePostQuantum")]
     pub require_post_quantum: bool,
 }
 

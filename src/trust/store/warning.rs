@@ -71,14 +71,14 @@ pub enum TlsWarning {
     },
     /// Only some of the identity rules bind certificates to member ids.
     #[error(
-        "some peerIdentity (peer_identity in Rust) rules lack {{memberId}}, so a certificate \
-         matching one of them can claim any unused member id. Add {{memberId}} to every rule"
+        "some peerIdentity rules lack {{memberId}}, so a certificate matching one of them can \
+         claim any unused member id. Add {{memberId}} to every rule"
     )]
     IdsPartiallyBound,
     /// A common name pattern contains an unescaped dot, which matches any character.
     #[error(
-        "the pattern `{pattern}` in peerIdentity.commonName (peer_identity.common_name in Rust) \
-         contains an unescaped dot, which matches any character. Write \\. for a literal dot"
+        "the pattern `{pattern}` in peerIdentity.commonName contains an unescaped dot, which \
+         matches any character. Write \\. for a literal dot"
     )]
     UnescapedDot {
         /// The regular expression as configured.
@@ -126,7 +126,7 @@ pub enum TlsWarning {
     #[error(
         "this node's certificate ({subject}) comes from a public CA and does not match any contact \
          point host, so nodes with the same settings will refuse it. List all node names in \
-         peerIdentity.dns (peer_identity.dns in Rust)"
+         peerIdentity.dns"
     )]
     OwnCertificatePubliclyTrusted {
         /// The certificate's subject.
@@ -154,7 +154,7 @@ pub enum TlsWarning {
     /// The node trusts CAs that were signed by a public CA.
     #[error(
         "a public CA trusted by this system signed {}{}, so outsiders may hold certificates issued \
-         by {}. List your nodes' names in peerIdentity (peer_identity in Rust)",
+         by {}. List your nodes' names in peerIdentity",
         authorities.join(" and "),
         AndMoreSuffix(*.more),
         if authorities.len() + *.more > 1 { "them" } else { "it" }

@@ -190,7 +190,7 @@ fn trusting_publicly_signed_ca_warns_with_its_name() {
     assert_eq!(
         text,
         "a public CA trusted by this system signed CN=R12 (chain file), so outsiders may hold \
-         certificates issued by it. List your nodes' names in peerIdentity (peer_identity in Rust)"
+         certificates issued by it. List your nodes' names in peerIdentity"
     );
     let text = warned(&[&own, &root, &below, &int]).unwrap();
     assert!(

@@ -89,8 +89,7 @@ pub enum VerifyError {
     /// cover any contact point's host.
     #[error(
         "{root} is a public CA, so anyone can get a certificate like {subject}. To be accepted, it \
-         must match a peerIdentity (peer_identity in Rust) rule or list a contact point host in \
-         its subjectAltName"
+         must match a peerIdentity rule or list a contact point host in its subjectAltName"
     )]
     NameMismatch {
         /// The certificate's subject.
@@ -269,9 +268,8 @@ pub(super) mod unsupported {
     pub(crate) const ANY_USAGE: &str = "relies on anyExtendedKeyUsage, which is not supported. \
         Reissue it with serverAuth and clientAuth";
     pub(crate) const CONSTRAINED_COMMON_NAME: &str = "matches peerIdentity only by its common \
-        name, which its CA's name constraints don't cover. Use a peerIdentity.dns \
-        (peer_identity.dns in Rust) rule, or reissue it with the common name as a DNS name in its \
-        subjectAltName";
+        name, which its CA's name constraints don't cover. Use a peerIdentity.dns rule, or reissue \
+        it with the common name as a DNS name in its subjectAltName";
     pub(crate) const CRITICAL_POLICIES: &str = "has a critical policy extension, which is only \
         supported in listed certificates. Reissue it with the extension marked non-critical or, if \
         it is a CA, add it to every node's chain file";

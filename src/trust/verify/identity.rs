@@ -29,6 +29,7 @@ use crate::x509::names::{CertNames, server_name};
 pub struct PeerIdentityConfig {
     /// Regular expressions matched against the subject's entire common name. The subject must have
     /// exactly one common name. In a publicly trusted certificate, `{memberId}` can't match a dot.
+    #[doc(alias = "commonName")]
     pub common_name: Vec<String>,
     /// DNS names to look for in the subjectAltName. Wildcard certificates match too, unless the
     /// rule contains `{memberId}`.

@@ -84,13 +84,12 @@ pub(super) fn advice(runtime: &dyn NodeRuntime, bound: IpAddr) -> Option<String>
     if !own.is_empty() {
         Some(format!(
             "other machines cannot reach this node because it has several addresses and cannot \
-             tell which to advertise; set advertisedHost (advertised_host in Rust) to one of \
-             {own:?}"
+             tell which to advertise; set advertisedHost to one of {own:?}"
         ))
     } else if !usable_addrs(Ipv6Addr::UNSPECIFIED.into(), all.into_iter()).is_empty() {
         Some(format!(
             "other machines cannot reach this node: the machine has only IPv6 addresses, but the \
-             node listens on the IPv4 address {bound}. Set host to `::` (bind_host in Rust)"
+             node listens on the IPv4 address {bound}. Set host to `::`"
         ))
     } else {
         None

@@ -105,8 +105,8 @@ impl NodeLog {
             let remedy = if addr.is_ipv6() && advertised.is_ipv4() {
                 "set host to `::`"
             } else {
-                "set advertisedHost (advertised_host in Rust) to one of this machine's addresses, \
-                 and do the same for host (bind_host in Rust) if it is loopback"
+                "set advertisedHost to one of this machine's addresses, and do the same for host \
+                 if it is loopback"
             };
             tracing::warn!(
                 %advertised,

@@ -252,10 +252,7 @@ struct OutdatedCertError(#[source] VerifyError);
 
 /// The settings require a post-quantum key exchange, but a classical one was negotiated.
 #[derive(Debug, thiserror::Error)]
-#[error(
-    "security.requirePostQuantum (require_post_quantum in Rust) is enabled, but the {0} key \
-     exchange is not post-quantum"
-)]
+#[error("security.requirePostQuantum is enabled, but the {0} key exchange is not post-quantum")]
 struct NotPostQuantumError(&'static str);
 
 /// The server didn't respond like a node, whether with or without TLS.

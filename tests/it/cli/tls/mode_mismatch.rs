@@ -131,7 +131,7 @@ fn retrying_joiner_logs_remedy_once() {
     });
     let lines = lines();
     assert!(
-        lines[0].contains("set security.enabled (tls in Rust) to the same"),
+        lines[0].contains("set security.enabled to the same"),
         "{lines:?}"
     );
     assert!(!lines[1].contains("remedy"), "{lines:?}");
