@@ -46,6 +46,8 @@ pub(super) struct EventLogEntry {
     pub(super) view: EventView,
     /// `view`, already serialized as JSON.
     pub(super) json: String,
+    /// Whether the event is a refusal, which unauthenticated peers can trigger.
+    is_refusal: bool,
 }
 
 /// The result of reading the log from a given position.
@@ -133,8 +135,13 @@ impl EventLog {
     fn push(&self, seq: u64, at: Timestamp, event: &Event) {
         let view = EventView::new(self.id(seq), at, event, self.has_tls);
         let json = serde_json::to_string(&view).expect("an event should serialize");
-        self.buffer()
-            .push(Arc::new(EventLogEntry { seq, view, json }));
+        let is_refusal = matches!(event, Event::Refused(_) | Event::JoinRefused { .. });
+        self.buffer().push(Arc::new(EventLogEntry {
+            seq,
+            view,
+            json,
+            is_refusal,
+        }));
         self.last.send_replace(seq);
     }
 
@@ -151,9 +158,9 @@ impl EventLog {
 
 impl EventBuffer {
     fn push(&mut self, entry: Arc<EventLogEntry>) {
-        let is_refusal = entry.view.is_refusal();
+        let is_refusal = entry.is_refusal;
         self.events.push_back(entry);
-        let is_same_class = |entry: &Arc<EventLogEntry>| entry.view.is_refusal() == is_refusal;
+        let is_same_class = |entry: &Arc<EventLogEntry>| entry.is_refusal == is_refusal;
         let capacity = if is_refusal { REFUSALS_MAX } else { EVENTS_MAX };
         if self
             .events

@@ -13,7 +13,7 @@ use tokio::time::sleep;
 
 use phalanx_config::{AdminTlsConfig, ClientCertConfig};
 use phalanx_node::wall_clock;
-use phalanx_time::ErrorChain;
+use phalanx_time::WithRemedy;
 use phalanx_trust::{CertLoadError, CertificateInfo, TlsConfig, TlsContext};
 
 /// How often the files are checked for changes.
@@ -95,7 +95,7 @@ impl AdminCertificate {
                         certificate");
                 }
                 Err(error) => {
-                    let error = ErrorChain(&error).to_string();
+                    let error = WithRemedy(&error).to_string();
                     // Invalid files can become valid without changing, so they are retried on every
                     // poll. Log the error once per edit, which may have been a revocation.
                     let failure = Some((files_hash, error.clone()));

@@ -75,19 +75,26 @@ impl Diagnostic {
             remedy: remedy.into(),
         }
     }
+
+    /// Describes the problem and where it is, without the remedy.
+    #[must_use]
+    pub fn problem(&self) -> String {
+        let mut text = String::new();
+        if !self.source.is_default() {
+            text += &format!("{}: ", self.source);
+        }
+        match self.setting {
+            Some(key) if self.source.is_variable() => text += &format!("{}: ", key.path),
+            Some(key) => text += &format!("{key}: "),
+            None => {}
+        }
+        text + &self.text
+    }
 }
 
 impl fmt::Display for Diagnostic {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if !self.source.is_default() {
-            write!(f, "{}: ", self.source)?;
-        }
-        match self.setting {
-            Some(key) if self.source.is_variable() => write!(f, "{}: ", key.path)?,
-            Some(key) => write!(f, "{key}: ")?,
-            None => {}
-        }
-        f.write_str(&self.text)?;
+        f.write_str(&self.problem())?;
         if !self.remedy.is_empty() {
             write!(f, "; {}", self.remedy)?;
         }

@@ -13,6 +13,7 @@ use crate::source::reader::FlagValue;
 use phalanx_gossip::member::Role;
 use phalanx_node::TlsSource;
 use phalanx_node::{Node, ReloadError, ReloadOutcome, TrustOverlap};
+use phalanx_time::Remedy;
 use phalanx_trust::Secret;
 
 /// A running node's settings, and the file to reload them from.
@@ -59,6 +60,15 @@ pub enum ConfigReloadError {
     /// The certificates could not be loaded.
     #[error(transparent)]
     Trust(#[from] ReloadError),
+}
+
+impl Remedy for ConfigReloadError {
+    fn remedy(&self) -> Option<String> {
+        match self {
+            Self::Trust(error) => error.remedy(),
+            _ => None,
+        }
+    }
 }
 
 impl ReloadableConfig {

@@ -136,10 +136,7 @@ pub enum ConfigFieldError {
         text: String,
     },
     /// The address is IPv4 but the node only listens on IPv6, or vice versa.
-    #[error(
-        "other nodes cannot reach {ip} because this node listens on {bound}. Set host to `::` to \
-         accept both IPv4 and IPv6"
-    )]
+    #[error("other nodes cannot reach {ip} because this node listens on {bound}")]
     AddressFamilyMismatch {
         /// The address that can't be reached.
         ip: IpAddr,
@@ -150,7 +147,7 @@ pub enum ConfigFieldError {
     #[error(transparent)]
     Swim(#[from] SwimConfigError),
     /// QUIC was selected without enabling TLS.
-    #[error("QUIC requires TLS; configure certificates or use tcp")]
+    #[error("QUIC requires TLS")]
     QuicWithoutTls,
     /// The value is too long.
     #[error("must be at most {max} bytes, got {len}")]
@@ -176,10 +173,23 @@ pub enum ConfigFieldError {
     Zero,
 }
 
+impl ConfigFieldError {
+    const fn remedy(&self) -> Option<&'static str> {
+        match self {
+            Self::AddressFamilyMismatch { .. } => {
+                Some("set host to `::` to accept both IPv4 and IPv6")
+            }
+            Self::QuicWithoutTls => Some("configure certificates or use tcp"),
+            _ => None,
+        }
+    }
+}
+
 /// Error returned when a node fails to start.
 ///
 /// Nothing has been sent to other nodes, and no sockets are left open. The error message includes
-/// the whole chain of causes, since it is often all that an application prints.
+/// the whole chain of causes, since it is often all that an application prints. `Debug` adds the
+/// [remedy](Self::remedy), so returning the error from `main` shows that too.
 #[non_exhaustive]
 pub enum StartError {
     /// The port is in use, or the address doesn't belong to this machine.
@@ -278,10 +288,10 @@ impl StartError {
         }
     }
 
-    /// Suggests how to fix the problem, unless the error message already does.
+    /// Suggests how to fix the problem.
     #[must_use]
-    pub fn remedy(&self) -> Option<&'static str> {
-        match self {
+    pub fn remedy(&self) -> Option<String> {
+        let remedy = match self {
             Self::Bind(error) | Self::BindQuic(error) => match error.source.kind() {
                 io::ErrorKind::AddrInUse => {
                     Some("another process is using this port. Stop it or choose another port")
@@ -295,18 +305,16 @@ impl StartError {
                 _ => None,
             },
             Self::Resolve { .. } => Some("check DNS, or use an IP address"),
-            Self::Token(TokenLoadError::Read { .. }) => Some(
-                "check that this process can read the file. Relative paths are resolved against \
-                 the working directory",
-            ),
-            Self::Token(_) => Some("generate one with `openssl rand -hex 32`"),
+            Self::Token(error) => error.remedy(),
+            Self::Tls(error) => return error.remedy(),
             Self::Invalid {
                 field: ConfigField::MemberId,
                 source: ConfigFieldError::Missing,
             } => Some("set a unique id with `NodeBuilder::member_id`"),
-            // Certificate errors include their own remedy.
-            Self::Tls(_) | Self::Entropy(_) | Self::Invalid { .. } => None,
-        }
+            Self::Invalid { source, .. } => source.remedy(),
+            Self::Entropy(_) => None,
+        };
+        remedy.map(str::to_owned)
     }
 }
 
@@ -427,11 +435,7 @@ pub enum ReloadError {
     ///
     /// This probably means that the files or rules are wrong, or that the other nodes haven't
     /// received their new files yet. To apply the change anyway, restart the node.
-    #[error(
-        "reload rejected because this node would no longer trust any of the {members} members. \
-         Until all nodes have the new files, keep the old peerIdentity rules alongside the new \
-         ones, and avoid --no-overlap"
-    )]
+    #[error("reload rejected because this node would no longer trust any of the {members} members")]
     #[non_exhaustive]
     WouldDistrustAllMembers {
         /// How many members would no longer be trusted.
@@ -444,6 +448,22 @@ pub enum ReloadError {
     /// The node has stopped.
     #[error("the node has stopped")]
     NotRunning,
+}
+
+impl ReloadError {
+    /// Suggests how to fix the problem.
+    #[must_use]
+    pub fn remedy(&self) -> Option<String> {
+        match self {
+            Self::Load(error) => error.remedy(),
+            Self::WouldDistrustAllMembers { .. } => Some(
+                "until all nodes have the new files, keep the old peerIdentity rules alongside \
+                 the new ones, and avoid --no-overlap"
+                    .to_owned(),
+            ),
+            Self::NoFiles | Self::NotRunning => None,
+        }
+    }
 }
 
 /// Error returned when a certificate check can't be started. No member has been contacted.
@@ -461,11 +481,20 @@ pub enum CertCheckError {
     Plaintext,
 }
 
+impl CertCheckError {
+    fn remedy(&self) -> Option<String> {
+        match self {
+            Self::Load(error) => error.remedy(),
+            Self::ConnectivityCheck(_) | Self::Plaintext => None,
+        }
+    }
+}
+
 phalanx_time::debug_as_text! {
     StartError, remedy;
-    ConfigFieldError;
-    ReloadError;
-    CertCheckError;
+    ConfigFieldError, remedy;
+    ReloadError, remedy;
+    CertCheckError, remedy;
 }
 
 pub(crate) fn not_zero(is_nonzero: bool) -> Result<(), ConfigFieldError> {
@@ -481,6 +510,8 @@ mod tests {
     use super::*;
     use crate::Node;
     use phalanx_gossip::wire::correlation_id::CorrelationId;
+    use phalanx_time::Remedy;
+    use phalanx_trust::VerifyError;
 
     #[tokio::test]
     async fn start_error_prints_cause_once() {
@@ -500,6 +531,25 @@ mod tests {
         let text = error.to_string();
         let cause = "address already in use";
         assert_eq!(text.to_lowercase().matches(cause).count(), 1, "{text}");
+    }
+
+    #[test]
+    fn wrapped_certificate_errors_keep_their_remedy() {
+        let cause = || CertLoadError::unusable(VerifyError::NoCertificate);
+        let remedy = cause().remedy().unwrap();
+        let errors: [&dyn Remedy; 3] = [
+            &StartError::from(cause()),
+            &ReloadError::from(cause()),
+            &CertCheckError::from(cause()),
+        ];
+        for error in errors {
+            assert_eq!(error.remedy().as_ref(), Some(&remedy));
+            let text = format!("{error:?}");
+            assert!(
+                text.ends_with(&format!("no certificate; {remedy}")),
+                "{text}"
+            );
+        }
     }
 
     #[test]

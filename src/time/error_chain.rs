@@ -1,4 +1,4 @@
-//! Formatting for errors and their causes.
+//! Formatting for errors, their causes and their remedies.
 
 use std::error::Error;
 use std::fmt;
@@ -23,21 +23,48 @@ impl fmt::Display for ErrorChain<'_> {
     }
 }
 
-/// Implements `Debug` for error types as a readable message.
+/// An error that may know how to fix its cause.
+///
+/// `Display` says what failed and [`Error::source`] says why, so neither includes the remedy.
+pub trait Remedy: Error {
+    /// Suggests a fix, phrased as an instruction such as `renew the certificate`.
+    fn remedy(&self) -> Option<String> {
+        None
+    }
+}
+
+/// Like [`ErrorChain`], followed by any remedy, as in `file not found; check the path`.
+#[derive(Clone, Copy, Debug)]
+pub struct WithRemedy<'a>(pub &'a dyn Remedy);
+
+impl fmt::Display for WithRemedy<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        ErrorChain(self.0).fmt(f)?;
+        match self.0.remedy() {
+            Some(remedy) => write!(f, "; {remedy}"),
+            None => Ok(()),
+        }
+    }
+}
+
+/// Implements [`Remedy`] and a readable `Debug` for error types.
 ///
 /// Users see the `Debug` output when an error is unwrapped or returned from `main`. This macro
 /// makes it print the message and its causes, followed by a remedy if you name a method that
-/// returns one.
+/// returns one. The method is inherent so that applications can call it without importing a trait.
 #[macro_export]
 macro_rules! debug_as_text {
     ($($error:ty $(, $remedy:ident)?;)+) => {$(
+        #[doc(hidden)]
+        impl $crate::Remedy for $error {
+            $(fn remedy(&self) -> Option<String> {
+                self.$remedy().map(String::from)
+            })?
+        }
+
         impl ::std::fmt::Debug for $error {
             fn fmt(&self, f: &mut ::std::fmt::Formatter<'_>) -> ::std::fmt::Result {
-                ::std::write!(f, "{}", $crate::ErrorChain(self))?;
-                $(if let Some(remedy) = self.$remedy() {
-                    ::std::write!(f, "; {remedy}")?;
-                })?
-                Ok(())
+                ::std::write!(f, "{}", $crate::WithRemedy(self))
             }
         }
     )+};

@@ -24,7 +24,7 @@ use std::fmt;
 use std::ops::{Add, AddAssign, Sub};
 use std::time::Duration;
 
-pub use error_chain::ErrorChain;
+pub use error_chain::{ErrorChain, Remedy, WithRemedy};
 pub use utc::UtcDateTime;
 pub use wall_clock::WallClock;
 

@@ -7,7 +7,7 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 
 use crate::responses::ErrorView;
-use phalanx_time::ErrorChain;
+use phalanx_time::{ErrorChain, Remedy, WithRemedy};
 
 /// An HTTP status and a message, sent as an [`ErrorView`]. This is the default response in the
 /// OpenAPI document.
@@ -24,8 +24,8 @@ impl ApiError {
     }
 
     /// Creates a 409 response, for requests that aren't valid in the node's current state.
-    pub(super) fn conflict(error: &dyn Error) -> Self {
-        Self::new(StatusCode::CONFLICT, ErrorChain(error).to_string())
+    pub(super) fn conflict(error: &dyn Remedy) -> Self {
+        Self::new(StatusCode::CONFLICT, WithRemedy(error).to_string())
     }
 }
 

@@ -82,11 +82,6 @@ pub struct EventView {
 }
 
 impl EventView {
-    /// Returns whether this event is a refusal, which unauthenticated peers can trigger.
-    pub(crate) fn is_refusal(&self) -> bool {
-        ["JoinRefused", "Refused"].contains(&self.kind.as_str())
-    }
-
     pub(crate) fn new(id: String, at: Timestamp, event: &Event, has_tls: bool) -> Self {
         let details = event.details();
         let text = match details.code {

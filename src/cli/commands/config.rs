@@ -161,7 +161,10 @@ fn findings(mut loaded: LoadedConfig, settings_only: bool) -> (Vec<ErrorReport>,
         block_on(check_startup(&loaded))
     };
     // Startup stops at the first missing file, so warn about any others.
-    let is_reported = |key: &SettingKey| errors.iter().any(|it| it.to_string().contains(&key.path));
+    let is_reported = |key: &SettingKey| {
+        let mut blamed = errors.iter().filter_map(|error| error.setting);
+        blamed.any(|blamed| blamed.path == key.path)
+    };
     let mut missing = loaded.missing_files();
     missing.retain(|file| !file.setting.is_some_and(is_reported));
     let warnings = [lines(&loaded.warnings), lines(&missing), startup_warnings].concat();

@@ -1,6 +1,5 @@
 //! Turns startup errors into reports that name the setting responsible, its variable and a remedy.
 
-use std::error::Error;
 use std::io;
 
 use crate::term::error::ErrorReport;
@@ -10,7 +9,7 @@ use phalanx_admin::AdminError;
 use phalanx_config::schema::{SettingSpec, table};
 use phalanx_config::{ResolvedSettings, Setting, SettingSource};
 use phalanx_node::{ConfigField, StartError, TokenLoadError};
-use phalanx_trust::{CertLoadError, CertSource, IdentityRuleKind};
+use phalanx_trust::{CertSource, IdentityRuleKind};
 
 /// Explains why the node failed to start.
 pub(crate) fn from_start_error(error: &StartError, settings: &ResolvedSettings) -> CommandError {
@@ -18,20 +17,13 @@ pub(crate) fn from_start_error(error: &StartError, settings: &ResolvedSettings) 
         error,
         StartError::Invalid { .. } | StartError::Token(TokenLoadError::Unusable { .. })
     );
-    let report = match error {
-        StartError::Tls(error) => error.into(),
-        _ => ErrorReport::split(&error.to_string(), error.remedy()),
-    };
+    let report = ErrorReport::from_error(error);
     explain(settings, &candidates(error), is_invalid, report)
 }
 
 /// Explains why the management port failed to open.
 pub(crate) fn from_admin_error(error: &AdminError, settings: &ResolvedSettings) -> CommandError {
-    let certificate = error.source().and_then(|it| it.downcast_ref());
-    let remedy = certificate.and_then(CertLoadError::remedy);
-    // Unlike `Display`, `Debug` includes the causes.
-    let text = format!("{error:?}");
-    let report = ErrorReport::split(&text, remedy.as_deref().or_else(|| error.remedy()));
+    let report = ErrorReport::from_error(error);
     explain(settings, &[error.row()], error.is_invalid, report)
 }
 
@@ -47,10 +39,9 @@ fn explain(
         ExitStatus::CannotStart
     };
     let fallback = candidates.last().map(|row| settings.setting(row));
-    report.note = settings
-        .first_set(candidates)
-        .or(fallback)
-        .map(|setting| format!("configured by {}", describe_setting(setting)));
+    let setting = settings.first_set(candidates).or(fallback);
+    report.setting = setting.map(|setting| setting.key);
+    report.note = setting.map(|setting| format!("configured by {}", describe_setting(setting)));
     CommandError::new(exit, report)
 }
 

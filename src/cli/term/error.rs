@@ -2,8 +2,9 @@
 
 use std::fmt;
 
+use phalanx_config::schema::SettingKey;
 use phalanx_config::{ConfigError, Diagnostic};
-use phalanx_trust::CertLoadError;
+use phalanx_time::{ErrorChain, Remedy};
 
 /// An error as shown to the user:
 ///
@@ -19,6 +20,8 @@ pub(crate) struct ErrorReport {
     pub(crate) cause: String,
     pub(crate) help: Option<String>,
     pub(crate) note: Option<String>,
+    /// The setting that kept the node from starting, if known.
+    pub(crate) setting: Option<&'static SettingKey>,
 }
 
 impl ErrorReport {
@@ -29,13 +32,12 @@ impl ErrorReport {
         }
     }
 
-    /// Splits a library error message of the form `cause; remedy` into its parts.
-    pub(crate) fn split(text: &str, remedy: Option<&str>) -> Self {
-        let Some(remedy) = remedy.filter(|remedy| !remedy.is_empty()) else {
-            return text.into();
-        };
-        let cause = text.strip_suffix(&format!("; {remedy}"));
-        Self::new(cause.unwrap_or(text), remedy)
+    /// Reports a library error along with its causes and remedy.
+    pub(crate) fn from_error(error: &dyn Remedy) -> Self {
+        Self {
+            help: error.remedy(),
+            ..ErrorChain(error).to_string().into()
+        }
     }
 
     /// Returns one report for each problem in the configuration.
@@ -80,6 +82,7 @@ impl From<String> for ErrorReport {
             cause,
             help: None,
             note: None,
+            setting: None,
         }
     }
 }
@@ -92,27 +95,26 @@ impl From<&str> for ErrorReport {
 
 impl From<&Diagnostic> for ErrorReport {
     fn from(diagnostic: &Diagnostic) -> Self {
-        Self::split(&diagnostic.to_string(), Some(&diagnostic.remedy))
-    }
-}
-
-impl From<&CertLoadError> for ErrorReport {
-    fn from(error: &CertLoadError) -> Self {
-        Self::split(&format!("{error:?}"), error.remedy().as_deref())
+        Self {
+            help: Some(diagnostic.remedy.clone()).filter(|remedy| !remedy.is_empty()),
+            ..diagnostic.problem().into()
+        }
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use phalanx_node::ReloadError;
+    use phalanx_trust::{CertLoadError, VerifyError};
 
     #[test]
     fn remedy_moves_to_its_own_line() {
-        let text = "`a; b` is invalid; remove it; or quote it";
-        let report = ErrorReport::split(text, Some("remove it; or quote it"));
-        let rendered = "error: `a; b` is invalid\n  help: remove it; or quote it";
-        assert_eq!(report.render(), rendered);
-        assert_eq!(report.to_string(), text);
-        assert_eq!(ErrorReport::split("a; b", Some("")).render(), "error: a; b");
+        let error = ReloadError::from(CertLoadError::unusable(VerifyError::NoCertificate));
+        let report = ErrorReport::from_error(&error);
+        let text = report.render();
+        let end = "sent no certificate\n  help: reissue the certificate to fix this";
+        assert!(text.ends_with(end), "{text}");
+        assert_eq!(report.to_string(), format!("{error:?}"));
     }
 }

@@ -25,7 +25,7 @@ use crate::state::shared::NodeState;
 use crate::transport::signed_identity;
 use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_protocol::membership::VerifiedIdentity;
-use phalanx_time::{ErrorChain, Timestamp, UtcDateTime};
+use phalanx_time::{Timestamp, UtcDateTime, WithRemedy};
 use phalanx_trust::{CertLoadError, TlsConfig, TlsContext, TlsWarning};
 
 /// How long the files must stay unchanged before they are loaded.
@@ -114,7 +114,7 @@ impl CertReloader {
                 Err(error) => {
                     // Invalid files are retried at every check, since they can become valid without
                     // changing. Log the error once per edit, which may have been a revocation.
-                    let error = ErrorChain(error).to_string();
+                    let error = WithRemedy(error).to_string();
                     let failure = Some((hash, error.clone()));
                     if reply.is_some() || failure != last_failure {
                         tracing::error!(

@@ -13,7 +13,7 @@ use tokio::time::timeout;
 use zeroize::Zeroizing;
 
 use phalanx_protocol::crypto::{JoinToken, TOKEN_LEN_MAX, TokenError};
-use phalanx_time::ErrorChain;
+use phalanx_time::WithRemedy;
 use phalanx_trust::Secret;
 
 /// The maximum number of bytes to read from a token file, enough for two tokens and some comments.
@@ -76,7 +76,21 @@ pub enum TokenLoadError {
     },
 }
 
-phalanx_time::debug_as_text! { TokenLoadError; }
+impl TokenLoadError {
+    /// Suggests how to fix the problem.
+    #[must_use]
+    pub const fn remedy(&self) -> Option<&'static str> {
+        Some(match self {
+            Self::Read { .. } => {
+                "check that the file exists and that this process can read it. Relative paths are \
+                 resolved against the working directory"
+            }
+            Self::Unusable { .. } => "generate one with `openssl rand -hex 32`",
+        })
+    }
+}
+
+phalanx_time::debug_as_text! { TokenLoadError, remedy; }
 
 impl JoinTokenSource {
     /// Reads the token, adding to `warnings` if it is easy to guess.
@@ -130,7 +144,7 @@ impl JoinTokenSource {
             let Ok(read) = spawn_blocking(move || source.read()).await else {
                 return;
             };
-            let read = read.map_err(|error| ErrorChain(&error).to_string());
+            let read = read.map_err(|error| WithRemedy(&error).to_string());
             if read == last {
                 continue;
             }

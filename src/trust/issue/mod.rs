@@ -118,7 +118,8 @@ impl IssueError {
                 "use another CA, or create one with `phalanx certs ca new-ca`"
             }
             Self::Write { .. } => "choose a directory that this user can write to",
-            _ => return None,
+            Self::Load(error) => return error.remedy(),
+            Self::Generate(_) | Self::Name { .. } => return None,
         };
         Some(remedy.to_owned())
     }

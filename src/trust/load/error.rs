@@ -197,7 +197,7 @@ pub enum CertLoadErrorKind {
     WrongPassphrase,
 }
 
-phalanx_time::debug_as_text! { CertLoadError; CertLoadErrorKind; }
+phalanx_time::debug_as_text! { CertLoadError, remedy; CertLoadErrorKind; }
 
 impl CertLoadError {
     /// Creates an error that isn't tied to a file.
@@ -225,7 +225,7 @@ impl CertLoadError {
         self.kind.reason()
     }
 
-    /// Returns advice on fixing the problem. The error message ends with the same text.
+    /// Returns advice on fixing the problem.
     #[must_use]
     pub fn remedy(&self) -> Option<String> {
         if !matches!(
@@ -269,11 +269,7 @@ impl fmt::Display for CertLoadError {
         if let Some(file) = &self.file {
             write!(f, " {}", file.display())?;
         }
-        write!(f, ": {}", self.kind)?;
-        match self.remedy() {
-            Some(remedy) => write!(f, "; {remedy}"),
-            None => Ok(()),
-        }
+        write!(f, ": {}", self.kind)
     }
 }
 
@@ -471,7 +467,7 @@ mod tests {
             subject: "CN=node".to_owned(),
             role: PeerRole::Server,
         });
-        let text = error.to_string();
+        let text = error.remedy().unwrap();
         assert!(text.contains("with serverAuth and clientAuth"), "{text}");
         assert!(
             !text.contains("clock") && !text.contains("new key"),
@@ -487,6 +483,6 @@ mod tests {
             file: Some("/keystore.p12".into()),
             kind: CertLoadErrorKind::UnsupportedEncryption { form },
         };
-        assert!(error.to_string().contains("profile: Modern2023"));
+        assert!(error.remedy().unwrap().contains("profile: Modern2023"));
     }
 }

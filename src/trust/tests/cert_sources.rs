@@ -167,7 +167,8 @@ fn load_error_names_actual_file_format() {
     let error = TlsContext::load(&options, NOW).unwrap_err();
     assert!(
         error
-            .to_string()
+            .remedy()
+            .unwrap()
             .contains("Docker creates an empty directory")
     );
 }
@@ -210,7 +211,7 @@ fn unusable_key_error_states_reason() {
     ] {
         let error = load(&chain, &key).unwrap_err();
         assert_eq!(error.reason(), reason, "{error}");
-        assert!(error.to_string().contains(text), "{error}");
+        assert!(format!("{error:?}").contains(text), "{error:?}");
     }
     let unset = TlsContext::load(&TlsConfig::default(), NOW).unwrap_err();
     assert_eq!(unset.reason(), "missing-setting");

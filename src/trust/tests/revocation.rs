@@ -119,7 +119,10 @@ fn revocation_file_accepts_only_hashes() {
     ] {
         let error = node.load(&file).unwrap_err();
         assert_eq!(error.reason(), "bad-revocation", "{file}: {error}");
-        assert!(error.to_string().contains("certs revoke"), "{error}");
+        assert!(
+            error.remedy().unwrap().contains("certs revoke"),
+            "{error:?}"
+        );
         assert_eq!(error.cert_source.setting(), "revokedCertificatesPath");
     }
 }

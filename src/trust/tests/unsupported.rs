@@ -117,7 +117,7 @@ fn shared_unsupported_certificate_loads_if_listed_as_trusted() {
     let shared = CertBuilder::v3("shared", "root").with(extended_key_usage(&[0]));
     let shared = shared.sign(&pki.own_key, &pki.root_key);
     let (chain, key) = (chain_file(&[&shared, &pki.root]), pki.own_key.pem());
-    let error = load(&chain, &key).unwrap_err().to_string();
+    let error = format!("{:?}", load(&chain, &key).unwrap_err());
     assert!(
         error.contains("add it to trustedCertificatesPath"),
         "{error}"

@@ -78,15 +78,15 @@ fn report_failure(error: impl Into<CertsError>) -> ExitStatus {
     match error.into() {
         CertsError::Config(error) => report_error(&error),
         CertsError::Issue(IssueError::Load(error)) => {
-            ErrorReport::from(&error).print();
+            ErrorReport::from_error(&error).print();
             ExitStatus::Usage
         }
         CertsError::Issue(error) => {
-            ErrorReport::split(&format!("{error:?}"), error.remedy().as_deref()).print();
+            ErrorReport::from_error(&error).print();
             ExitStatus::Usage
         }
         CertsError::Load(error) => {
-            ErrorReport::from(&error).print();
+            ErrorReport::from_error(&error).print();
             if error.is_unusable() {
                 ExitStatus::CheckFailed
             } else {

@@ -127,7 +127,7 @@ const CASES: &[(i32, &str, &str, &[&str])] = &[
         &[
             "cannot reach ::1",
             "listens on 127.0.0.1",
-            "Set host to `::`",
+            "set host to `::`",
         ],
     ),
     (
