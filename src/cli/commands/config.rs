@@ -10,10 +10,8 @@ use crate::daemon::log;
 use crate::daemon::start_failure::{from_admin_error, from_start_error};
 use crate::settings::SettingArgs;
 use crate::term::error::ErrorReport;
-use crate::term::exit::ExitStatus;
-use crate::term::output::{
-    OutputFormat, print, print_json, report_error, report_warnings, table, warnings,
-};
+use crate::term::exit::{CommandError, CommandResult, ExitStatus};
+use crate::term::output::{OutputFormat, print, print_json, report_warnings, table, warnings};
 use phalanx_admin::AdminServer;
 use phalanx_config::schema::{self, SettingKey, table};
 use phalanx_config::{ConfigError, Diagnostic, DisplayValue, LoadedConfig, SettingEntry};
@@ -92,7 +90,7 @@ struct EnvVarInfo {
     meaning: &'static str,
 }
 
-pub(crate) fn run(args: ConfigArgs) -> ExitStatus {
+pub(crate) fn run(args: ConfigArgs) -> CommandResult {
     match args.action {
         ConfigCommand::Show(input) => show(&input),
         ConfigCommand::Check(args) => check(&args),
@@ -100,11 +98,8 @@ pub(crate) fn run(args: ConfigArgs) -> ExitStatus {
     }
 }
 
-fn show(input: &ConfigInputArgs) -> ExitStatus {
-    let loaded = match input.load() {
-        Ok(loaded) => loaded,
-        Err(error) => return report_error(&error),
-    };
+fn show(input: &ConfigInputArgs) -> CommandResult {
+    let loaded = input.load()?;
     report_warnings(&loaded.warnings);
     if let Some(warning) = loaded.node.plaintext_warning() {
         eprintln!("warning: {warning}");
@@ -121,7 +116,7 @@ fn check(
         input,
         settings_only,
     }: &ConfigCheckArgs,
-) -> ExitStatus {
+) -> CommandResult {
     let (errors, warnings) = match input.load() {
         Ok(loaded) => findings(loaded, *settings_only),
         Err(error) => (ErrorReport::from_config(&error), lines(warnings(&error))),
@@ -129,23 +124,21 @@ fn check(
     for warning in &warnings {
         eprintln!("warning: {warning}");
     }
-    for error in &errors {
-        error.print();
-    }
     let ok = errors.is_empty();
     let report = ConfigCheckReport {
         ok,
         errors: errors.iter().map(ToString::to_string).collect(),
         warnings,
     };
-    let printed = match input.format {
+    match input.format {
         OutputFormat::Json => print_json(&report),
         OutputFormat::Human if report.ok => print("the configuration is valid"),
-        OutputFormat::Human => ExitStatus::Success,
-    };
-    match printed {
-        ExitStatus::Success if !ok => ExitStatus::Usage,
-        printed => printed,
+        OutputFormat::Human => Ok(()),
+    }?;
+    if ok {
+        Ok(())
+    } else {
+        Err(CommandError::all(ExitStatus::Usage, errors))
     }
 }
 
@@ -181,12 +174,12 @@ async fn check_startup(loaded: &LoadedConfig) -> (Vec<ErrorReport>, Vec<String>)
     let mut warnings = Vec::new();
     match loaded.node.check().await {
         Ok(found) => warnings.extend(found),
-        Err(error) => errors.push(from_start_error(&error, &loaded.settings).report),
+        Err(error) => errors.extend(from_start_error(&error, &loaded.settings).reports),
     }
     if let Some(admin) = &loaded.admin {
         match AdminServer::check(admin).await {
             Ok(found) => warnings.extend(found),
-            Err(error) => errors.push(from_admin_error(&error, &loaded.settings).report),
+            Err(error) => errors.extend(from_admin_error(&error, &loaded.settings).reports),
         }
     }
     (errors, warnings)
@@ -211,7 +204,7 @@ fn unresolved_advertised_host(loaded: &LoadedConfig) -> Option<Diagnostic> {
     })
 }
 
-fn env(section: Option<Role>, format: OutputFormat) -> ExitStatus {
+fn env(section: Option<Role>, format: OutputFormat) -> CommandResult {
     let is_wanted =
         |key: &&SettingKey| section.is_none() || key.section.is_none() || key.section == section;
     let keys = schema::keys().iter().filter(is_wanted);

@@ -2,9 +2,9 @@
 
 use std::io::{self, Write};
 
-use crate::client::{self, ClientArgs, ClientError, SseClient, SseMessage};
+use crate::client::{self, ClientArgs, SseClient, SseMessage};
 use crate::term::escape;
-use crate::term::exit::ExitStatus;
+use crate::term::exit::CommandResult;
 use crate::term::output::{OutputFormat, print_result, stdout_closed};
 use phalanx_admin::{EventView, RecentEventsView, SnapshotView};
 
@@ -17,11 +17,11 @@ pub(crate) struct EventsArgs {
     follow: bool,
 }
 
-pub(crate) fn run(args: &EventsArgs) -> ExitStatus {
-    client::run(print_events(args))
+pub(crate) fn run(args: &EventsArgs) -> CommandResult {
+    client::block_on(print_events(args))
 }
 
-async fn print_events(args: &EventsArgs) -> Result<ExitStatus, ClientError> {
+async fn print_events(args: &EventsArgs) -> CommandResult {
     let target = &args.target;
     if !args.follow {
         let recent: RecentEventsView = client::get_for_output(target, "/events/recent").await?;
@@ -29,13 +29,13 @@ async fn print_events(args: &EventsArgs) -> Result<ExitStatus, ClientError> {
             let lines: Vec<_> = events.iter().map(line).collect();
             lines.join("\n")
         };
-        return Ok(print_result(target.format, &recent.events[..], human));
+        return print_result(target.format, &recent.events[..], human);
     }
     let mut stream = SseClient::open(&target.admin, target.format).await?;
     loop {
         let message = tokio::select! {
             message = stream.next() => message,
-            () = stdout_closed() => return Ok(ExitStatus::Success),
+            () = stdout_closed() => return Ok(()),
         };
         let text = match target.format {
             OutputFormat::Human => human(message),
@@ -45,7 +45,7 @@ async fn print_events(args: &EventsArgs) -> Result<ExitStatus, ClientError> {
         };
         let written = text.map_or(Ok(()), |text| writeln!(io::stdout(), "{text}"));
         if written.is_err() {
-            return Ok(ExitStatus::Success);
+            return Ok(());
         }
     }
 }

@@ -4,7 +4,7 @@ use hyper::Method;
 use serde_json::json;
 
 use crate::client::{self, ClientArgs, percent_encode};
-use crate::term::exit::ExitStatus;
+use crate::term::exit::CommandResult;
 use crate::term::output::print_result;
 use phalanx_gossip::member::MemberId;
 
@@ -17,13 +17,13 @@ pub(crate) struct ForgetArgs {
     target: ClientArgs,
 }
 
-pub(crate) fn run(ForgetArgs { id, target }: &ForgetArgs) -> ExitStatus {
-    client::run(async {
+pub(crate) fn run(ForgetArgs { id, target }: &ForgetArgs) -> CommandResult {
+    client::block_on(async {
         let path = format!("/members/{}/forget", percent_encode(id.as_str()));
         client::probe(&target.admin, Method::POST, &path).await?;
         let human = format!("removed member {id}; the removal will spread to all nodes");
         let json = json!({ "forgotten": id.as_str() });
-        Ok(print_result(target.format, &json, |_| human))
+        print_result(target.format, &json, |_| human)
     })
 }
 

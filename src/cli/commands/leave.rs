@@ -7,7 +7,8 @@ use serde_json::json;
 use tokio::time::{sleep, timeout};
 
 use crate::client::{self, ClientArgs};
-use crate::term::exit::ExitStatus;
+use crate::term::error::ErrorReport;
+use crate::term::exit::{CommandError, CommandResult};
 use crate::term::output::print_result;
 
 /// How long to wait for the node to leave and exit.
@@ -15,8 +16,8 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(20);
 /// How often to check whether the node is still running.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
-pub(crate) fn run(target: &ClientArgs) -> ExitStatus {
-    client::run(async {
+pub(crate) fn run(target: &ClientArgs) -> CommandResult {
+    client::block_on(async {
         client::probe(&target.admin, Method::POST, "/leave").await?;
         eprintln!("waiting for the node to leave");
         let gone = async {
@@ -28,12 +29,13 @@ pub(crate) fn run(target: &ClientArgs) -> ExitStatus {
             }
         };
         if timeout(STOP_TIMEOUT, gone).await.is_err() {
-            eprintln!("error: the node is still running after {STOP_TIMEOUT:?}; check its log");
-            return Ok(ExitStatus::CheckFailed);
+            let cause = format!("the node is still running after {STOP_TIMEOUT:?}");
+            return Err(CommandError::failed(ErrorReport::new(
+                cause,
+                "check its log",
+            )));
         }
         let json = json!({ "left": true });
-        Ok(print_result(target.format, &json, |_| {
-            "the node has left".to_owned()
-        }))
+        print_result(target.format, &json, |_| "the node has left".to_owned())
     })
 }

@@ -7,8 +7,9 @@ use std::path::PathBuf;
 use clap::CommandFactory;
 use clap_mangen::Man;
 
+use crate::Cli;
+use crate::term::exit::{CommandError, CommandResult};
 use crate::term::output::print;
-use crate::{Cli, ExitStatus};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct ManArgs {
@@ -17,13 +18,12 @@ pub(crate) struct ManArgs {
     dir: Option<PathBuf>,
 }
 
-pub(crate) fn run(args: &ManArgs) -> ExitStatus {
+pub(crate) fn run(args: &ManArgs) -> CommandResult {
     match pages(args) {
-        Ok(page) => page.map_or(ExitStatus::Success, |page| print(&page)),
-        Err(error) => {
-            eprintln!("error: cannot write man pages: {error}");
-            ExitStatus::CheckFailed
-        }
+        Ok(page) => page.map_or(Ok(()), |page| print(&page)),
+        Err(error) => Err(CommandError::failed(format!(
+            "cannot write man pages: {error}"
+        ))),
     }
 }
 

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use tokio::time::{sleep, timeout};
 
 use crate::client::{self, ClientArgs, ClientError};
-use crate::term::exit::ExitStatus;
+use crate::term::exit::{CommandError, CommandResult};
 use crate::term::output::{OutputFormat, columns, print, print_json};
 use crate::term::terminal::{ProgressLine, clip, colour_by_state};
 use phalanx_admin::{MemberView, MetadataView, PeerConnectivityView, TopologyView};
@@ -49,32 +49,30 @@ struct MemberWaitCondition {
     state: Option<MemberState>,
 }
 
-pub(crate) fn run(args: &MembersArgs) -> ExitStatus {
-    client::run(async {
+pub(crate) fn run(args: &MembersArgs) -> CommandResult {
+    client::block_on(async {
         let mut missing = "the node has not responded".to_owned();
         let is_met = match timeout(args.within, wait(args, &mut missing)).await {
             Ok(waited) => waited.map(|()| true)?,
             Err(_) => false,
         };
-        if !is_met {
-            eprintln!(
-                "error: timed out after {} s: {missing}",
-                args.within.as_secs_f64()
-            );
+        let shown = show(args).await;
+        if is_met {
+            return shown;
         }
-        let shown = show(args).await?;
-        Ok(if is_met {
-            shown
-        } else {
-            ExitStatus::CheckFailed
-        })
+        let waited = args.within.as_secs_f64();
+        let mut error = CommandError::failed(format!("timed out after {waited} s: {missing}"));
+        if let Err(unshown) = shown {
+            error.reports.extend(unshown.reports);
+        }
+        Err(error)
     })
 }
 
 type MetadataByMember = BTreeMap<String, MetadataView>;
 
 /// Prints the members that match the filters.
-async fn show(args: &MembersArgs) -> Result<ExitStatus, ClientError> {
+async fn show(args: &MembersArgs) -> CommandResult {
     let target = &args.target;
     if target.format == OutputFormat::Json {
         // Use untyped JSON to preserve any fields added by a newer node.
@@ -89,7 +87,7 @@ async fn show(args: &MembersArgs) -> Result<ExitStatus, ClientError> {
             }
             is_shown
         });
-        return Ok(print_json(&members));
+        return print_json(&members);
     }
     let mut topology = settled_topology(target).await?;
     let metadata = fetch_metadata(target).await?;
@@ -97,11 +95,11 @@ async fn show(args: &MembersArgs) -> Result<ExitStatus, ClientError> {
         .members
         .retain(|member| args.selects(member.state.as_str(), metadata.get(&member.id)));
     let table = table(&topology, &metadata);
-    Ok(print(&format!(
+    print(&format!(
         "{}\n{}{table}",
         topology.cluster,
         quorum_line(&topology)
-    )))
+    ))
 }
 
 async fn fetch_metadata(target: &ClientArgs) -> Result<MetadataByMember, ClientError> {

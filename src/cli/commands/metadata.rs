@@ -9,9 +9,10 @@ use hyper::body::Bytes;
 
 use super::forget::parse_member_id;
 use crate::client::percent_encode;
-use crate::client::{self, ClientArgs, ClientError};
+use crate::client::{self, ClientArgs};
+use crate::term::error::ErrorReport;
 use crate::term::escape;
-use crate::term::exit::ExitStatus;
+use crate::term::exit::{CommandError, CommandResult};
 use crate::term::output::{OutputFormat, columns, print_result};
 use phalanx_admin::MetadataView;
 use phalanx_gossip::member::{METADATA_LEN_MAX, MemberId};
@@ -64,17 +65,16 @@ struct MetadataShowArgs {
     target: ClientArgs,
 }
 
-pub(crate) fn run(args: MetadataArgs) -> ExitStatus {
+pub(crate) fn run(args: MetadataArgs) -> CommandResult {
     let (target, method, key, value) = match (args.command, args.show) {
         (Some(MetadataCommand::Show(show)), _) | (None, show) => {
-            return client::run(show_all(&show));
+            return client::block_on(show_all(&show));
         }
         (Some(_), MetadataShowArgs { of: Some(id), .. }) => {
-            eprintln!(
-                "error: a node can change only its own metadata; point --admin at member {id} \
-                 instead of using --of"
-            );
-            return ExitStatus::Usage;
+            return Err(CommandError::usage(ErrorReport::new(
+                "a node can change only its own metadata",
+                format!("point --admin at member {id} instead of using --of"),
+            )));
         }
         (Some(MetadataCommand::Remove { key, target }), _) => {
             (target, Method::DELETE, key, Vec::new())
@@ -82,15 +82,15 @@ pub(crate) fn run(args: MetadataArgs) -> ExitStatus {
         (Some(MetadataCommand::Set { key, value, target }), _) => match read_value(value) {
             Ok(value) => (target, Method::PUT, key, value),
             Err(error) => {
-                eprintln!("error: cannot read the value from standard input: {error}");
-                return ExitStatus::CheckFailed;
+                let text = format!("cannot read the value from standard input: {error}");
+                return Err(CommandError::failed(text));
             }
         },
     };
-    client::run(async {
+    client::block_on(async {
         let path = format!("/metadata/{}", percent_encode(&key));
         let own = client::request(&target.admin, method, &path, value.into(), UNESCAPED).await?;
-        Ok(print_result(target.format, &[own][..], human))
+        print_result(target.format, &[own][..], human)
     })
 }
 
@@ -108,9 +108,7 @@ fn read_value(value: String) -> io::Result<Vec<u8>> {
     Ok(value)
 }
 
-async fn show_all(
-    MetadataShowArgs { of, target }: &MetadataShowArgs,
-) -> Result<ExitStatus, ClientError> {
+async fn show_all(MetadataShowArgs { of, target }: &MetadataShowArgs) -> CommandResult {
     let mut all: Vec<MetadataView> = client::request(
         &target.admin,
         Method::GET,
@@ -122,11 +120,13 @@ async fn show_all(
     if let Some(id) = of {
         all.retain(|one| one.member == id.as_str());
         if all.is_empty() {
-            eprintln!("error: no live member with id {id}; run `phalanx members` to list members");
-            return Ok(ExitStatus::CheckFailed);
+            return Err(CommandError::failed(ErrorReport::new(
+                format!("no live member with id {id}"),
+                "run `phalanx members` to list members",
+            )));
         }
     }
-    Ok(print_result(target.format, &all[..], human))
+    print_result(target.format, &all[..], human)
 }
 
 fn human(all: &[MetadataView]) -> String {

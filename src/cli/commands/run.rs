@@ -24,9 +24,7 @@ use crate::daemon::start_failure;
 use crate::daemon::systemd;
 use crate::settings::SettingArgs;
 use crate::term::error::ErrorReport;
-use crate::term::exit::CommandError;
-use crate::term::exit::ExitStatus;
-use crate::term::output::warnings;
+use crate::term::exit::{CommandError, CommandResult, ExitStatus};
 use phalanx_admin::{AdminServer, LEAVE_TIMEOUT};
 use phalanx_config::{ConfigReloadError, LoadedConfig, ReloadableConfig, TrustOverlap};
 use phalanx_gossip::member::Role;
@@ -63,22 +61,24 @@ pub(crate) struct RunArgs {
 }
 
 /// Runs a node with the given role until it stops.
-pub(crate) fn run(role: Role, args: &RunArgs) -> ExitStatus {
+pub(crate) fn run(role: Role, args: &RunArgs) -> CommandResult {
     if let Err(error) = check_task_limit() {
         let help = "raise the task limit (ulimit -u, TasksMax or pids.max)";
-        ErrorReport::new(format!("cannot start threads: {error}"), help).print();
-        return ExitStatus::CannotStart;
+        let report = ErrorReport::new(format!("cannot start threads: {error}"), help);
+        return Err(CommandError::new(ExitStatus::CannotStart, report));
     }
     let log = Logger::new(args.log_format);
-    let exit = run_with(&log, role, args).unwrap_or_else(|CommandError { exit, report }| {
-        log.error(&report);
-        exit
+    // The log now owns standard error, and may be in JSON.
+    let result = run_with(&log, role, args).map_err(|error| {
+        error.warnings.iter().for_each(|text| log.warning(text));
+        error.reports.iter().for_each(|report| log.error(report));
+        CommandError::silent(error.exit)
     });
     log.flush();
-    exit
+    result
 }
 
-fn run_with(log: &Logger, role: Role, args: &RunArgs) -> Result<ExitStatus, CommandError> {
+fn run_with(log: &Logger, role: Role, args: &RunArgs) -> CommandResult {
     let runtime = runtime()?;
     let exit = runtime.block_on(run_node(log, role, args));
     // Don't wait for DNS lookups or file reads that may still be running.
@@ -114,7 +114,7 @@ fn check_task_limit() -> io::Result<()> {
     })
 }
 
-async fn run_node(log: &Logger, role: Role, args: &RunArgs) -> Result<ExitStatus, CommandError> {
+async fn run_node(log: &Logger, role: Role, args: &RunArgs) -> CommandResult {
     // Install the handlers first, because PID 1 in a container ignores unhandled signals.
     let mut signals = SignalListener::new()?;
     // Startup can block on file I/O, so run it on another thread and keep handling signals.
@@ -129,22 +129,19 @@ async fn run_node(log: &Logger, role: Role, args: &RunArgs) -> Result<ExitStatus
             received = signals.next() => match received {
                 SignalAction::Shutdown(signal) => {
                     tracing::info!(signal, "shutting down during startup");
-                    return Ok(ExitStatus::Success);
+                    return Ok(());
                 }
                 SignalAction::Reload => needs_reload = true,
             },
         }
     };
     let started = started.unwrap_or_else(|error| panic::resume_unwind(error.into_panic()));
-    let Some(StartedNode {
+    let StartedNode {
         node,
         events,
         admin,
         configuration,
-    }) = started?
-    else {
-        return Ok(ExitStatus::Usage);
-    };
+    } = started?;
     // Don't start serving until now. That way, a node that has reported ready will always leave
     // gracefully on a signal.
     if let Some(admin) = admin {
@@ -164,27 +161,15 @@ struct StartedNode {
     configuration: Arc<ReloadableConfig>,
 }
 
-/// Loads the configuration and starts the node. If the configuration is invalid, logs the errors
-/// and returns `None`.
+/// Loads the configuration and starts the node.
 async fn load_and_start(
     log: &Logger,
     role: Role,
     args: &RunArgs,
-) -> Result<Option<StartedNode>, CommandError> {
-    let loaded = match args.settings.load(role) {
-        Ok(loaded) => loaded,
-        Err(error) => {
-            warnings(&error)
-                .iter()
-                .for_each(|warning| log.warning(&warning.to_string()));
-            for report in ErrorReport::from_config(&error) {
-                log.error(&report);
-            }
-            return Ok(None);
-        }
-    };
+) -> Result<StartedNode, CommandError> {
+    let loaded = args.settings.load(role)?;
     log.start(args.log_level.as_deref())
-        .map_err(|text| CommandError::new(ExitStatus::Usage, text))?;
+        .map_err(CommandError::usage)?;
     for warning in &loaded.warnings {
         tracing::warn!("{warning}");
     }
@@ -194,7 +179,7 @@ async fn load_and_start(
         args.settings.flags(role),
         loaded.settings.clone(),
     );
-    start(role, &loaded, configuration).await.map(Some)
+    start(role, &loaded, configuration).await
 }
 
 /// Binds the management port and then starts the node. In this order, a failure to bind is detected
@@ -260,7 +245,7 @@ async fn serve(
     configuration: &ReloadableConfig,
     args: &RunArgs,
     mut signals: SignalListener,
-) -> Result<ExitStatus, CommandError> {
+) -> CommandResult {
     #[cfg(unix)]
     tokio::spawn(systemd::watch(node.clone()));
     let mut stdin_ended = std::pin::pin!(stdin_ended(args.leave_with_stdin));
@@ -284,7 +269,7 @@ async fn serve(
     systemd::stopping().await;
     tokio::select! {
         reason = node.leave(LEAVE_TIMEOUT) => exit_status(log, &reason),
-        () = signals.next_interrupt() => Ok(ExitStatus::Interrupted),
+        () = signals.next_interrupt() => Err(CommandError::silent(ExitStatus::Interrupted)),
     }
 }
 
@@ -306,13 +291,13 @@ async fn reload(node: &Node, configuration: &ReloadableConfig) {
     }
 }
 
-fn exit_status(log: &Logger, reason: &StopReason) -> Result<ExitStatus, CommandError> {
+fn exit_status(log: &Logger, reason: &StopReason) -> CommandResult {
     let mut report = ErrorReport::from(reason.to_string());
     report.help = reason.remedy().map(str::to_owned);
     match reason {
         // The node has already logged any timeout, and a supervisor shouldn't mistake it for a
         // crash.
-        StopReason::Left { .. } | StopReason::LeaveTimedOut { .. } => Ok(ExitStatus::Success),
+        StopReason::Left { .. } | StopReason::LeaveTimedOut { .. } => Ok(()),
         StopReason::BindAddrChanged { .. } => {
             Err(CommandError::new(ExitStatus::CannotStart, report))
         }
@@ -320,15 +305,15 @@ fn exit_status(log: &Logger, reason: &StopReason) -> Result<ExitStatus, CommandE
             let correlation = refusal.correlation;
             report.note = correlation.map(|id| format!("search the peer's log for {id}"));
             log.refusal(&report, refusal.code, correlation);
-            Ok(ExitStatus::Refused)
+            Err(CommandError::silent(ExitStatus::Refused))
         }
         StopReason::Replaced => {
             log.refusal(&report, RefusalCode::MemberIdInUse, None);
-            Ok(ExitStatus::Refused)
+            Err(CommandError::silent(ExitStatus::Refused))
         }
         _ => {
             let text = "the node stopped unexpectedly; see the log for details";
-            Err(CommandError::new(ExitStatus::CheckFailed, text))
+            Err(CommandError::failed(text))
         }
     }
 }

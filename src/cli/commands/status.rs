@@ -4,7 +4,7 @@ use serde::Serialize;
 
 use super::members::settled_topology;
 use crate::client::{self, ClientArgs};
-use crate::term::exit::ExitStatus;
+use crate::term::exit::{CommandResult, fail_unless};
 use crate::term::output::print_result;
 use phalanx_admin::{CertificatesView, TopologyView};
 use phalanx_gossip::member::{MemberState, Role};
@@ -32,14 +32,14 @@ struct StatusCheck {
     text: String,
 }
 
-pub(crate) fn run(target: &ClientArgs) -> ExitStatus {
-    client::run(async {
+pub(crate) fn run(target: &ClientArgs) -> CommandResult {
+    client::block_on(async {
         let topology = settled_topology(target).await?;
         let is_ready = client::is_ready(&target.admin).await?;
         let certificates = match client::get_for_output(target, "/certificates").await {
             Ok(certificates) => Some(certificates),
             Err(error) if error.is_not_found() => None,
-            Err(error) => return Err(error),
+            Err(error) => return Err(error.into()),
         };
         let mut checks = vec![
             node(&topology, is_ready),
@@ -50,8 +50,8 @@ pub(crate) fn run(target: &ClientArgs) -> ExitStatus {
         ];
         checks.extend(contacts(&topology));
         let ok = checks.iter().all(|check| check.ok);
-        let printed = print_result(target.format, &StatusReport { ok, checks }, human);
-        Ok(if ok { printed } else { ExitStatus::CheckFailed })
+        print_result(target.format, &StatusReport { ok, checks }, human)?;
+        fail_unless(ok)
     })
 }
 

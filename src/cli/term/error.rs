@@ -61,11 +61,6 @@ impl ErrorReport {
         }
         text
     }
-
-    /// Prints the report to standard error.
-    pub(crate) fn print(&self) {
-        eprintln!("{}", self.render());
-    }
 }
 
 impl fmt::Display for ErrorReport {

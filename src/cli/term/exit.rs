@@ -1,15 +1,16 @@
 //! Process exit codes.
 
+use std::env;
 use std::process::ExitCode;
 
 use super::error::ErrorReport;
+use super::output::warnings;
 use super::terminal::wrap;
+use phalanx_config::ConfigError;
 
-/// How a command exited. The numeric codes are part of the public interface.
+/// How a command failed. The numeric codes are part of the public interface.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ExitStatus {
-    /// The command succeeded (0).
-    Success,
     /// A check failed (1).
     CheckFailed,
     /// The arguments, configuration or scenario were invalid (2).
@@ -24,24 +25,78 @@ pub(crate) enum ExitStatus {
     Interrupted,
 }
 
-/// An error to report, and the status to exit with.
+/// What a command returns. `main` prints any error.
+pub(crate) type CommandResult = Result<(), CommandError>;
+
+/// Why a command failed, and the status to exit with.
 #[derive(Debug)]
 pub(crate) struct CommandError {
     pub(crate) exit: ExitStatus,
-    pub(crate) report: ErrorReport,
+    /// Warnings that may help explain the errors.
+    pub(crate) warnings: Vec<String>,
+    pub(crate) reports: Vec<ErrorReport>,
 }
 
 impl CommandError {
     pub(crate) fn new(exit: ExitStatus, report: impl Into<ErrorReport>) -> Self {
-        let report = report.into();
-        Self { exit, report }
+        Self::all(exit, [report])
+    }
+
+    pub(crate) fn all(
+        exit: ExitStatus,
+        reports: impl IntoIterator<Item: Into<ErrorReport>>,
+    ) -> Self {
+        Self {
+            reports: reports.into_iter().map(Into::into).collect(),
+            ..Self::silent(exit)
+        }
+    }
+
+    /// Creates an error for a command whose output has already explained the failure.
+    pub(crate) const fn silent(exit: ExitStatus) -> Self {
+        Self {
+            exit,
+            warnings: Vec::new(),
+            reports: Vec::new(),
+        }
+    }
+
+    pub(crate) fn usage(report: impl Into<ErrorReport>) -> Self {
+        Self::new(ExitStatus::Usage, report)
+    }
+
+    pub(crate) fn failed(report: impl Into<ErrorReport>) -> Self {
+        Self::new(ExitStatus::CheckFailed, report)
+    }
+
+    /// Formats each warning and error for a terminal.
+    pub(crate) fn render(&self) -> impl Iterator<Item = String> {
+        let warnings = self.warnings.iter().map(|text| format!("warning: {text}"));
+        warnings.chain(self.reports.iter().map(ErrorReport::render))
+    }
+}
+
+impl From<ConfigError> for CommandError {
+    fn from(error: ConfigError) -> Self {
+        Self {
+            warnings: warnings(&error).iter().map(ToString::to_string).collect(),
+            ..Self::all(ExitStatus::Usage, ErrorReport::from_config(&error))
+        }
+    }
+}
+
+/// Turns the verdict of a check that has printed its findings into the command's result.
+pub(crate) const fn fail_unless(has_passed: bool) -> CommandResult {
+    if has_passed {
+        Ok(())
+    } else {
+        Err(CommandError::silent(ExitStatus::CheckFailed))
     }
 }
 
 impl From<ExitStatus> for ExitCode {
     fn from(exit: ExitStatus) -> Self {
         Self::from(match exit {
-            ExitStatus::Success => 0,
             ExitStatus::CheckFailed => 1,
             ExitStatus::Usage => 2,
             ExitStatus::CannotStart | ExitStatus::NotRepeatable => 3,
@@ -79,17 +134,21 @@ pub(crate) fn exit_codes_help() -> String {
 
 /// Prints a clap error. Help and version requests count as success, and anything else as a usage
 /// error.
-pub(crate) fn usage(error: &clap::Error) -> ExitStatus {
-    if error.to_string().contains("PRIVATE KEY") {
+pub(crate) fn usage(error: &clap::Error) -> CommandResult {
+    let has_key = env::args_os().any(|arg| arg.to_string_lossy().contains("PRIVATE KEY"));
+    if has_key && error.use_stderr() {
         // clap would echo the argument, and the error might end up in a log.
-        eprintln!("error: an argument contains a private key; pass a file path instead");
-        return ExitStatus::Usage;
+        let report = ErrorReport::new(
+            "an argument contains a private key",
+            "pass a file path instead",
+        );
+        return Err(CommandError::usage(report));
     }
     // If the terminal is gone, there is nowhere to report that.
     let _ = error.print();
     if error.use_stderr() {
-        ExitStatus::Usage
+        Err(CommandError::silent(ExitStatus::Usage))
     } else {
-        ExitStatus::Success
+        Ok(())
     }
 }

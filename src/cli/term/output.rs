@@ -12,9 +12,8 @@ use serde::Serialize;
 #[cfg(unix)]
 use tokio::{io::Interest, net::unix::pipe::Sender};
 
-use super::error::ErrorReport;
 use super::escape;
-use crate::term::exit::ExitStatus;
+use crate::term::exit::{CommandError, CommandResult};
 use phalanx_config::{ConfigError, Diagnostic};
 use phalanx_time::ErrorChain;
 
@@ -22,15 +21,6 @@ use phalanx_time::ErrorChain;
 pub(crate) enum OutputFormat {
     Human,
     Json,
-}
-
-/// Prints every problem in a configuration error, preceded by any warnings that might explain them.
-pub(crate) fn report_error(error: &ConfigError) -> ExitStatus {
-    report_warnings(warnings(error));
-    for report in ErrorReport::from_config(error) {
-        report.print();
-    }
-    ExitStatus::Usage
 }
 
 pub(crate) fn report_warnings(warnings: &[Diagnostic]) {
@@ -57,27 +47,26 @@ pub(crate) fn print_result<T: Serialize + ?Sized>(
     format: OutputFormat,
     value: &T,
     human: impl FnOnce(&T) -> String,
-) -> ExitStatus {
+) -> CommandResult {
     match format {
         OutputFormat::Human => print(&human(value)),
         OutputFormat::Json => print_json(value),
     }
 }
 
-pub(crate) fn print_json<T: Serialize + ?Sized>(value: &T) -> ExitStatus {
+pub(crate) fn print_json<T: Serialize + ?Sized>(value: &T) -> CommandResult {
     let json = serde_json::to_string_pretty(value).expect("responses should serialize to JSON");
     print(&escape::json(&json))
 }
 
 /// Prints a result. A closed pipe, as with `| head`, doesn't count as a failure.
-pub(crate) fn print(text: &str) -> ExitStatus {
+pub(crate) fn print(text: &str) -> CommandResult {
     match writeln!(io::stdout(), "{text}") {
-        Ok(()) => ExitStatus::Success,
-        Err(error) if error.kind() == io::ErrorKind::BrokenPipe => ExitStatus::Success,
-        Err(error) => {
-            eprintln!("error: cannot write to standard output: {error}");
-            ExitStatus::CheckFailed
-        }
+        Ok(()) => Ok(()),
+        Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(()),
+        Err(error) => Err(CommandError::failed(format!(
+            "cannot write to standard output: {error}"
+        ))),
     }
 }
 

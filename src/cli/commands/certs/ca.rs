@@ -2,8 +2,8 @@
 
 use std::path::PathBuf;
 
-use super::{CertsError, DAY, report_failure};
-use crate::term::exit::ExitStatus;
+use super::DAY;
+use crate::term::exit::{CommandError, CommandResult};
 use crate::term::output::print;
 use phalanx_node::wall_clock;
 use phalanx_time::{Timestamp, UtcDateTime};
@@ -26,14 +26,11 @@ pub(super) struct CaArgs {
     key_password_file: Option<PathBuf>,
 }
 
-pub(super) fn run(args: &CaArgs) -> ExitStatus {
-    match create_ca(args, wall_clock()) {
-        Ok(text) => print(&text),
-        Err(error) => report_failure(error),
-    }
+pub(super) fn run(args: &CaArgs) -> CommandResult {
+    print(&create_ca(args, wall_clock())?)
 }
 
-fn create_ca(args: &CaArgs, now: Timestamp) -> Result<String, CertsError> {
+fn create_ca(args: &CaArgs, now: Timestamp) -> Result<String, CommandError> {
     let secret = args
         .key_password_file
         .clone()
@@ -46,7 +43,7 @@ fn create_ca(args: &CaArgs, now: Timestamp) -> Result<String, CertsError> {
         .is_some_and(|secret| secret.expose().is_empty())
     {
         let text = "--key-password-file: the first line of the file is empty";
-        return Err(CertsError::Usage(text.to_owned()));
+        return Err(CommandError::usage(text));
     }
     let dated = || format!("Phalanx authority {:.10}", UtcDateTime(now).to_string());
     let request = CaRequest {

@@ -3,10 +3,9 @@
 
 use std::path::PathBuf;
 
-use super::report_failure;
 use crate::client::{self, ClientArgs};
 use crate::commands::doctor::print_peer_checks;
-use crate::term::exit::ExitStatus;
+use crate::term::exit::CommandResult;
 use phalanx_admin::PeerCheckView;
 use phalanx_node::wall_clock;
 use phalanx_trust::{CertFileInspection, Passphrase, certificates_to_pem};
@@ -26,30 +25,21 @@ pub(super) struct CertCheckArgs {
     target: ClientArgs,
 }
 
-pub(super) fn run(args: &CertCheckArgs) -> ExitStatus {
+pub(super) fn run(args: &CertCheckArgs) -> CommandResult {
     let password = args.key_password_file.clone().map(Passphrase::File);
     let inspection = CertFileInspection::read(
         &args.chain,
         args.key.as_deref(),
         password.as_ref(),
         wall_clock(),
-    );
-    let pem = match inspection {
-        Ok(inspection) => certificates_to_pem(&inspection.certificates),
-        Err(error) => return report_failure(error),
-    };
+    )?;
+    let pem = certificates_to_pem(&inspection.certificates);
     let request = client::request_cluster_wide(
         &args.target.admin,
         "/certificates/check",
         Some(pem.into()),
         args.target.format,
     );
-    let reports: Vec<PeerCheckView> = match client::block_on(request) {
-        Ok(reports) => reports,
-        Err(error) => {
-            error.report().print();
-            return ExitStatus::CheckFailed;
-        }
-    };
+    let reports: Vec<PeerCheckView> = client::block_on(request)?;
     print_peer_checks(&reports, args.target.format, "would accept")
 }

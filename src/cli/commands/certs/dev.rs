@@ -2,8 +2,8 @@
 
 use std::path::PathBuf;
 
-use super::{DAY, report_failure};
-use crate::term::exit::ExitStatus;
+use super::DAY;
+use crate::term::exit::CommandResult;
 use crate::term::output::print;
 use phalanx_node::wall_clock;
 use phalanx_trust::issue::IssueError;
@@ -23,11 +23,8 @@ pub(super) struct DevCertsArgs {
     days: u32,
 }
 
-pub(super) fn run(args: &DevCertsArgs) -> ExitStatus {
-    let nodes = match create_certificates(args) {
-        Ok(nodes) => nodes,
-        Err(error) => return report_failure(error),
-    };
+pub(super) fn run(args: &DevCertsArgs) -> CommandResult {
+    let nodes = create_certificates(args)?;
     let files = nodes.iter().map(|node| {
         let chain = &node.certificate_chain;
         let key = &node.private_key;

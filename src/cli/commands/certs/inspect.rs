@@ -6,9 +6,8 @@ use std::path::PathBuf;
 use serde::Serialize;
 use serde_json::{Value, json};
 
-use super::{CertsError, report_failure};
 use crate::commands::config::ConfigSection;
-use crate::term::exit::ExitStatus;
+use crate::term::exit::{CommandError, CommandResult, fail_unless};
 use crate::term::output::{OutputFormat, print, print_json};
 use phalanx_gossip::member::MemberId;
 use phalanx_gossip::wire::refusal::RefusalCode;
@@ -69,33 +68,26 @@ struct CertVerdict {
     remedy: Option<String>,
 }
 
-pub(super) fn run(args: &InspectArgs) -> ExitStatus {
+pub(super) fn run(args: &InspectArgs) -> CommandResult {
     let now = wall_clock();
-    let (inspection, verdict) = match args.verify(now) {
-        Ok(result) => result,
-        Err(error) => return report_failure(error),
-    };
+    let (inspection, verdict) = args.verify(now)?;
     let certificates: Vec<_> = inspection
         .infos
         .iter()
         .map(|facts| describe(facts, now))
         .collect();
-    let printed = match args.format {
+    match args.format {
         OutputFormat::Human => print(&human(&certificates, &verdict)),
         OutputFormat::Json => print_json(&json!({
             "certificates": certificates.into_iter().map(|facts| facts.into_iter().map(|(key, _, value)| (key, value)).collect()).collect::<Vec<Value>>(),
             "verdict": verdict,
         })),
-    };
-    if verdict.ok {
-        printed
-    } else {
-        ExitStatus::CheckFailed
-    }
+    }?;
+    fail_unless(verdict.ok)
 }
 
 impl InspectArgs {
-    fn verify(&self, now: Timestamp) -> Result<(CertFileInspection, CertVerdict), CertsError> {
+    fn verify(&self, now: Timestamp) -> Result<(CertFileInspection, CertVerdict), CommandError> {
         let password = self.password_file.clone().map(Passphrase::File);
         let verifier = self.verifier_config(password.as_ref())?;
         let key = self.key.as_deref().filter(|_| verifier.is_none());
@@ -139,7 +131,7 @@ impl InspectArgs {
     fn verifier_config(
         &self,
         password: Option<&Passphrase>,
-    ) -> Result<Option<TlsConfig>, CertsError> {
+    ) -> Result<Option<TlsConfig>, CommandError> {
         let mut options = match (&self.config, &self.chain) {
             (Some(file), _) => {
                 let loaded = phalanx_config::load(
@@ -149,7 +141,7 @@ impl InspectArgs {
                 )?;
                 let plaintext = || {
                     let file = file.display();
-                    CertsError::Usage(format!(
+                    CommandError::usage(format!(
                         "{file}: cannot verify certificates because TLS is disabled in this \
                          configuration"
                     ))

@@ -14,9 +14,7 @@ use std::time::Duration;
 use clap::Subcommand;
 
 use crate::term::error::ErrorReport;
-use crate::term::exit::ExitStatus;
-use crate::term::output::report_error;
-use phalanx_config::ConfigError;
+use crate::term::exit::{CommandError, CommandResult};
 use phalanx_trust::CertLoadError;
 use phalanx_trust::issue::IssueError;
 
@@ -45,20 +43,7 @@ enum CertsCommand {
     Revoke(revoke::RevokeArgs),
 }
 
-/// Error returned when a `certs` command fails. No files are left behind.
-#[derive(Debug, thiserror::Error)]
-enum CertsError {
-    #[error(transparent)]
-    Config(#[from] ConfigError),
-    #[error(transparent)]
-    Issue(#[from] IssueError),
-    #[error(transparent)]
-    Load(#[from] CertLoadError),
-    #[error("{0}")]
-    Usage(String),
-}
-
-pub(crate) fn run(args: &CertsArgs) -> ExitStatus {
+pub(crate) fn run(args: &CertsArgs) -> CommandResult {
     match &args.command {
         CertsCommand::Ca(args) => ca::run(args),
         CertsCommand::Dev(args) => dev::run(args),
@@ -70,32 +55,21 @@ pub(crate) fn run(args: &CertsArgs) -> ExitStatus {
     }
 }
 
-/// Prints an error along with its causes and remedy.
-///
+impl From<IssueError> for CommandError {
+    fn from(error: IssueError) -> Self {
+        Self::usage(ErrorReport::from_error(&error))
+    }
+}
+
 /// If the files are readable but no node would start with them, that counts as a failed check
 /// rather than a usage error.
-fn report_failure(error: impl Into<CertsError>) -> ExitStatus {
-    match error.into() {
-        CertsError::Config(error) => report_error(&error),
-        CertsError::Issue(IssueError::Load(error)) => {
-            ErrorReport::from_error(&error).print();
-            ExitStatus::Usage
-        }
-        CertsError::Issue(error) => {
-            ErrorReport::from_error(&error).print();
-            ExitStatus::Usage
-        }
-        CertsError::Load(error) => {
-            ErrorReport::from_error(&error).print();
-            if error.is_unusable() {
-                ExitStatus::CheckFailed
-            } else {
-                ExitStatus::Usage
-            }
-        }
-        CertsError::Usage(error) => {
-            eprintln!("error: {error}");
-            ExitStatus::Usage
+impl From<CertLoadError> for CommandError {
+    fn from(error: CertLoadError) -> Self {
+        let report = ErrorReport::from_error(&error);
+        if error.is_unusable() {
+            Self::failed(report)
+        } else {
+            Self::usage(report)
         }
     }
 }

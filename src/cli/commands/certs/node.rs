@@ -6,9 +6,9 @@ use std::path::{Path, PathBuf};
 use clap::ValueEnum;
 use serde_json::{Value, json};
 
-use super::{CertsError, DAY, absolute, report_failure};
+use super::{DAY, absolute};
 use crate::settings::with_default_host;
-use crate::term::exit::ExitStatus;
+use crate::term::exit::{CommandError, CommandResult};
 use crate::term::output::print;
 use phalanx_config::ContactPoint;
 use phalanx_config::schema::{SettingKey, table};
@@ -78,23 +78,20 @@ enum SettingsFormat {
     Yaml,
 }
 
-pub(super) fn run(args: &NodeCertArgs) -> ExitStatus {
-    match args.issue(wall_clock()) {
-        Ok(text) => print(&text),
-        Err(error) => report_failure(error),
-    }
+pub(super) fn run(args: &NodeCertArgs) -> CommandResult {
+    print(&args.issue(wall_clock())?)
 }
 
 impl NodeCertArgs {
     /// Issues every certificate first, so that nothing is written if any of them fails.
-    fn issue(&self, now: Timestamp) -> Result<String, CertsError> {
+    fn issue(&self, now: Timestamp) -> Result<String, CommandError> {
         if self.id.len() > 1 && (self.request.is_some() || self.subject.key.is_some()) {
             let text = "--request and --key can only be used with a single --id";
-            return Err(CertsError::Usage(text.to_owned()));
+            return Err(CommandError::usage(text));
         }
         let mut ids = BTreeSet::new();
         if let Some(id) = self.id.iter().find(|id| !ids.insert(*id)) {
-            return Err(CertsError::Usage(format!(
+            return Err(CommandError::usage(format!(
                 "--id lists {id} twice; ids must be unique"
             )));
         }
@@ -132,7 +129,7 @@ impl NodeCertArgs {
         ca: &Ca,
         files: &mut FileBatch,
         now: Timestamp,
-    ) -> Result<String, CertsError> {
+    ) -> Result<String, CommandError> {
         let stem = file_stem(id)?;
         let file = |note: &str| self.directory.join(format!("{stem}.{note}"));
         let mut request = self.subject.request(id);
@@ -259,7 +256,7 @@ impl SubjectArgs {
 }
 
 /// Returns the base name for a node's files.
-fn file_stem(id: &MemberId) -> Result<String, CertsError> {
+fn file_stem(id: &MemberId) -> Result<String, CommandError> {
     let id = id.as_str();
     if id.bytes().all(|byte| byte.is_ascii_digit()) {
         return Ok(format!("node{id}"));
@@ -267,7 +264,7 @@ fn file_stem(id: &MemberId) -> Result<String, CertsError> {
     if Path::new(id).file_name() == Some(id.as_ref()) {
         Ok(id.to_owned())
     } else {
-        Err(CertsError::Usage(format!(
+        Err(CommandError::usage(format!(
             "--id {id} cannot be used as a file name"
         )))
     }

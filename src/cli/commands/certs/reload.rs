@@ -2,9 +2,9 @@
 
 use hyper::body::Bytes;
 
-use crate::client::{self, ClientArgs, ClientError};
+use crate::client::{self, ClientArgs};
 use crate::commands::doctor::previous_anchor_warning;
-use crate::term::exit::ExitStatus;
+use crate::term::exit::CommandResult;
 use crate::term::output::{OutputFormat, print, print_json};
 use phalanx_admin::{CertificatesView, ReloadView};
 
@@ -17,13 +17,11 @@ pub(super) struct ReloadArgs {
     no_overlap: bool,
 }
 
-pub(super) fn run(args: &ReloadArgs) -> ExitStatus {
-    client::run(request_reload(args))
+pub(super) fn run(args: &ReloadArgs) -> CommandResult {
+    client::block_on(request_reload(args))
 }
 
-async fn request_reload(
-    ReloadArgs { target, no_overlap }: &ReloadArgs,
-) -> Result<ExitStatus, ClientError> {
+async fn request_reload(ReloadArgs { target, no_overlap }: &ReloadArgs) -> CommandResult {
     let path = if *no_overlap {
         "/certificates/reload?overlap=false"
     } else {
@@ -39,10 +37,10 @@ async fn request_reload(
             eprintln!("warning: {text}");
         }
     }
-    Ok(match target.format {
+    match target.format {
         OutputFormat::Human => print(&human(&reload)),
         OutputFormat::Json => print_json(&reload),
-    })
+    }
 }
 
 fn human(reload: &ReloadView) -> String {

@@ -4,8 +4,7 @@ use std::fs::OpenOptions;
 use std::io::Write;
 use std::path::PathBuf;
 
-use super::{CertsError, report_failure};
-use crate::term::exit::ExitStatus;
+use crate::term::exit::{CommandError, CommandResult};
 use crate::term::output::print;
 use phalanx_node::wall_clock;
 use phalanx_time::UtcDateTime;
@@ -24,14 +23,11 @@ pub(super) struct RevokeArgs {
     password_file: Option<PathBuf>,
 }
 
-pub(super) fn run(args: &RevokeArgs) -> ExitStatus {
-    match revoke(args) {
-        Ok(entry) => print(&entry),
-        Err(error) => report_failure(error),
-    }
+pub(super) fn run(args: &RevokeArgs) -> CommandResult {
+    print(&revoke(args)?)
 }
 
-fn revoke(args: &RevokeArgs) -> Result<String, CertsError> {
+fn revoke(args: &RevokeArgs) -> Result<String, CommandError> {
     let password = args.password_file.clone().map(Passphrase::File);
     let inspection = CertFileInspection::read(&args.file, None, password.as_ref(), wall_clock())?;
     let first = &inspection.infos[0];
@@ -50,7 +46,7 @@ fn revoke(args: &RevokeArgs) -> Result<String, CertsError> {
         // The file might not end with a newline.
         let open = OpenOptions::new().create(true).append(true).open(to);
         let written = open.and_then(|mut file| write!(file, "\n{entry}\n"));
-        written.map_err(|error| CertsError::Usage(format!("{}: {error}", to.display())))?;
+        written.map_err(|error| CommandError::usage(format!("{}: {error}", to.display())))?;
     }
     Ok(entry)
 }

@@ -7,16 +7,16 @@ use hyper::Uri;
 use serde_json::{Value, json};
 
 use super::shared_key_note;
-use crate::client::{self, ClientError};
-use crate::term::exit::ExitStatus;
+use crate::client;
+use crate::term::exit::{CommandResult, fail_unless};
 use crate::term::output::{OutputFormat, columns, print, print_json};
 use phalanx_admin::{CertificatesView, MemberView, NextCertificateView, PeerCheckView};
 
 /// Asks a running node to have every member dial every other member.
-pub(super) async fn run(admin: &Uri, format: OutputFormat) -> Result<ExitStatus, ClientError> {
+pub(super) async fn run(admin: &Uri, format: OutputFormat) -> CommandResult {
     let reports: Vec<PeerCheckView> =
         client::request_cluster_wide(admin, "/doctor", None, format).await?;
-    let mut exit = print_peer_checks(&reports, format, "verifies");
+    let mut result = print_peer_checks(&reports, format, "verifies");
     let members: Vec<MemberView> = client::get(admin, "/members").await?;
     for (member, voters) in members.iter().flat_map(|own| &own.voter_mismatches) {
         let finding = format!(
@@ -25,10 +25,10 @@ pub(super) async fn run(admin: &Uri, format: OutputFormat) -> Result<ExitStatus,
             voters.join(", ")
         );
         match format {
-            OutputFormat::Human => _ = print(&finding),
+            OutputFormat::Human => print(&finding)?,
             OutputFormat::Json => eprintln!("{finding}"),
         }
-        exit = ExitStatus::CheckFailed;
+        result = result.and(fail_unless(false));
     }
     // This request fails if TLS is disabled.
     if let Ok(certificates) = client::get::<CertificatesView>(admin, "/certificates").await {
@@ -44,10 +44,10 @@ pub(super) async fn run(admin: &Uri, format: OutputFormat) -> Result<ExitStatus,
             eprintln!("warning: {text}");
         }
         if let (OutputFormat::Human, Some(next)) = (format, certificates.next) {
-            print(&describe_pending(&next));
+            print(&describe_pending(&next))?;
         }
     }
-    Ok(exit)
+    result
 }
 
 /// Returns a warning if any members depend on a CA that has been removed from the responding node's
@@ -96,15 +96,12 @@ pub(crate) fn print_peer_checks(
     reports: &[PeerCheckView],
     format: OutputFormat,
     verb: &str,
-) -> ExitStatus {
-    let printed = match format {
+) -> CommandResult {
+    match format {
         OutputFormat::Human => print(&human(reports, verb)),
         OutputFormat::Json => print_json(&reports.iter().map(entry).collect::<Vec<_>>()),
-    };
-    match printed {
-        ExitStatus::Success if reports.iter().any(|report| !report.ok) => ExitStatus::CheckFailed,
-        printed => printed,
-    }
+    }?;
+    fail_unless(reports.iter().all(|report| report.ok))
 }
 
 fn entry(report: &PeerCheckView) -> Value {

@@ -6,8 +6,8 @@ use super::shared_key_note;
 use crate::daemon::start_failure;
 use crate::settings::SettingArgs;
 use crate::term::escape;
-use crate::term::exit::ExitStatus;
-use crate::term::output::{OutputFormat, print, print_json, report_error, report_warnings};
+use crate::term::exit::{CommandResult, fail_unless};
+use crate::term::output::{OutputFormat, print, print_json, report_warnings};
 use crate::term::terminal::ProgressLine;
 use phalanx_gossip::member::Role;
 use phalanx_gossip::wire::refusal::RefusalCode;
@@ -21,24 +21,15 @@ const NO_ADDRESS: &str =
     "check initialContactPoints and your DNS records (try `getent hosts NAME`)";
 
 /// Loads the configuration, tries each contact point and prints the results.
-pub(super) async fn run(role: Role, settings: &SettingArgs, format: OutputFormat) -> ExitStatus {
-    let loaded = match settings.load(role) {
-        Ok(loaded) => loaded,
-        Err(error) => return report_error(&error),
-    };
+pub(super) async fn run(role: Role, settings: &SettingArgs, format: OutputFormat) -> CommandResult {
+    let loaded = settings.load(role)?;
     report_warnings(&loaded.warnings);
     let mut progress = ProgressLine::default();
     progress.update("trying the contact points");
     let result = dry_run_joins(loaded.node).await;
     drop(progress);
-    let report = match result {
-        Ok(report) => report,
-        Err(error) => {
-            let failure = start_failure::from_start_error(&error, &loaded.settings);
-            failure.report.print();
-            return failure.exit;
-        }
-    };
+    let report =
+        result.map_err(|error| start_failure::from_start_error(&error, &loaded.settings))?;
     let mut shared: Vec<_> = report.sharing_our_key().collect();
     shared.sort_unstable();
     shared.dedup();
@@ -46,15 +37,12 @@ pub(super) async fn run(role: Role, settings: &SettingArgs, format: OutputFormat
         let members = [report.id.as_str(), id.as_str()];
         eprintln!("note: {}", shared_key_note(&members));
     }
-    let printed = match format {
+    match format {
         // The report includes untrusted text from the contact points and their certificates.
         OutputFormat::Human => print(&escape::lines(&human(&report), "\n")),
         OutputFormat::Json => print_json(&entries(&report)),
-    };
-    match printed {
-        ExitStatus::Success if !report.is_success() => ExitStatus::CheckFailed,
-        printed => printed,
-    }
+    }?;
+    fail_unless(report.is_success())
 }
 
 /// Returns one JSON object per address tried.

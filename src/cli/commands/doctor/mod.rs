@@ -16,7 +16,7 @@ use hyper::Uri;
 use super::config::ConfigSection;
 use crate::client::{self, parse_admin_url};
 use crate::settings::SettingArgs;
-use crate::term::exit::ExitStatus;
+use crate::term::exit::{CommandError, CommandResult};
 use crate::term::output::OutputFormat;
 
 #[derive(Debug, clap::Args)]
@@ -35,16 +35,12 @@ pub(crate) struct DoctorArgs {
     format: OutputFormat,
 }
 
-pub(crate) fn run(args: &DoctorArgs) -> ExitStatus {
-    let admin = match args.admin_url() {
-        Ok(admin) => admin,
-        Err(error) => {
-            eprintln!("error: PHALANX_ADMIN: {error}");
-            return ExitStatus::Usage;
-        }
-    };
+pub(crate) fn run(args: &DoctorArgs) -> CommandResult {
+    let admin = args
+        .admin_url()
+        .map_err(|error| CommandError::usage(format!("PHALANX_ADMIN: {error}")))?;
     match admin {
-        Some(admin) => client::run(connectivity::run(&admin, args.format)),
+        Some(admin) => client::block_on(connectivity::run(&admin, args.format)),
         None => {
             let role = args.section.unwrap_or(ConfigSection::Broker).into();
             client::block_on(join::run(role, &args.settings, args.format))

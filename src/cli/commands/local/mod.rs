@@ -23,9 +23,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 use super::run::runtime;
 use crate::daemon::nonblocking::NonBlockingWriter;
 use crate::daemon::signals::{INTERRUPT, SignalListener};
-use crate::term::error::ErrorReport;
-use crate::term::exit::CommandError;
-use crate::term::exit::ExitStatus;
+use crate::term::exit::{CommandError, CommandResult, ExitStatus};
 use crate::term::output::{OutputFormat, columns, stdout_closed};
 use crate::term::terminal::CLEAR;
 use plan::LocalClusterPlan;
@@ -78,24 +76,25 @@ pub(crate) struct LocalClusterArgs {
     format: OutputFormat,
 }
 
-pub(crate) fn run(args: &LocalClusterArgs) -> ExitStatus {
+pub(crate) fn run(args: &LocalClusterArgs) -> CommandResult {
     let out = NonBlockingWriter::new(io::stdout());
     let err = NonBlockingWriter::new(io::stderr());
     let outcome = runtime().and_then(|runtime| runtime.block_on(run_cluster(args, &out, &err)));
-    let exit = outcome.unwrap_or_else(|CommandError { exit, report }| {
-        err.write_line(report.render());
-        exit
+    // Printing from `main` would block if nobody is reading standard error.
+    let result = outcome.map_err(|error| {
+        error.render().for_each(|text| err.write_line(text));
+        CommandError::silent(error.exit)
     });
     out.finish();
     err.finish();
-    exit
+    result
 }
 
 async fn run_cluster(
     args: &LocalClusterArgs,
     out: &NonBlockingWriter,
     err: &NonBlockingWriter,
-) -> Result<ExitStatus, CommandError> {
+) -> CommandResult {
     let signals = SignalListener::new()?;
     let plan = LocalClusterPlan::new(args.nodes, args.base_port, args.tls)?;
     match plan.check_settings() {
@@ -105,12 +104,9 @@ async fn run_cluster(
             }
         }
         Err(error) => {
-            for report in ErrorReport::from_config(&error) {
-                err.write_line(report.render());
-            }
             // No node has started, so there are no logs worth keeping.
             let _ = plan.remove_logs();
-            return Ok(ExitStatus::Usage);
+            return Err(error.into());
         }
     }
     let children = plan.nodes.iter().map(|node| node.start(&plan.overrides));
@@ -129,17 +125,17 @@ async fn run_cluster(
         RunMode::Interactive
     };
     cluster.print(&cluster.describe(mode), cluster.to_json());
-    let exit = if args.check {
-        cluster.check().await?
+    if args.check {
+        cluster.check().await?;
     } else {
-        cluster.show().await?
-    };
+        cluster.show().await?;
+    }
     if !args.keep
         && let Err(error) = cluster.plan.remove_logs()
     {
         err.write_line(format_args!("warning: {error}"));
     }
-    Ok(exit)
+    Ok(())
 }
 
 /// The running nodes, which are killed on drop.
@@ -158,7 +154,7 @@ struct LocalCluster<'a> {
 
 impl LocalCluster<'_> {
     /// Waits for the cluster to form, shuts it down and prints how long each step took.
-    async fn check(&mut self) -> Result<ExitStatus, CommandError> {
+    async fn check(&mut self) -> CommandResult {
         let formed = loop {
             let views = MemberStateMatrix::fetch(&self.plan).await;
             let took = self.last_start.elapsed();
@@ -185,18 +181,19 @@ impl LocalCluster<'_> {
             }
         };
         let left = self.leave(LeaveTrigger::CheckFinished).await?.as_secs_f64();
-        Ok(self.print(
+        self.print(
             &format!(
                 "cluster formed {formed:.3} s after the last node started, shut down in \
                 {left:.3} s"
             ),
             json!({ "formed_secs": formed, "left_secs": left }),
-        ))
+        );
+        Ok(())
     }
 
     /// Displays the nodes' views until a signal arrives, standard output is closed or every node
     /// has exited.
-    async fn show(&mut self) -> Result<ExitStatus, CommandError> {
+    async fn show(&mut self) -> CommandResult {
         let is_live = self.format == OutputFormat::Human && io::stdout().is_terminal();
         let mut drawn = String::new();
         loop {
@@ -224,10 +221,11 @@ impl LocalCluster<'_> {
             }
         }
         let left = self.leave(LeaveTrigger::Signal).await?.as_secs_f64();
-        Ok(self.print(
+        self.print(
             &format!("all nodes left in {left:.3} s"),
             json!({ "left_secs": left }),
-        ))
+        );
+        Ok(())
     }
 
     /// Tells every running node to leave and returns how long they took. Once a shutdown signal has
@@ -286,12 +284,11 @@ impl LocalCluster<'_> {
     }
 
     /// Prints either `human` or `json`, depending on `--format`.
-    fn print(&self, human: &str, json: Value) -> ExitStatus {
+    fn print(&self, human: &str, json: Value) {
         match self.format {
             OutputFormat::Human => self.out.write_line(human),
             OutputFormat::Json => self.out.write_line(json),
         }
-        ExitStatus::Success
     }
 
     /// Formats a table of the nodes' process ids and addresses, followed by the log directory.

@@ -11,8 +11,7 @@ use tokio::net::TcpSocket;
 use tokio::process::{Child, Command};
 
 use super::overrides::Overrides;
-use crate::term::exit::CommandError;
-use crate::term::exit::ExitStatus;
+use crate::term::exit::{CommandError, ExitStatus};
 use crate::term::output::one_line;
 use phalanx_config::schema::{SettingKey, SettingSpec, table};
 use phalanx_config::{ConfigError, Diagnostic, environment};
@@ -171,7 +170,7 @@ impl LocalNodePlan {
                 tail.join("\n")
             );
         }
-        CommandError::new(ExitStatus::CheckFailed, text)
+        CommandError::failed(text)
     }
 }
 
@@ -199,7 +198,7 @@ fn numbered_ports(base: u16, nodes: u16) -> Result<Vec<(u16, u16)>, CommandError
             "--base-port {base}: {nodes} nodes would need ports up to {last}, but the maximum is \
              65535. Choose a lower base port"
         );
-        return Err(CommandError::new(ExitStatus::Usage, text));
+        return Err(CommandError::usage(text));
     }
     let ports = (0..nodes).map(|node| base + 10 * node);
     Ok(ports.map(|port| (port, port + 5)).collect())

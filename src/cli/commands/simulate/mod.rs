@@ -16,7 +16,7 @@ use std::str::FromStr;
 
 use serde_json::json;
 
-use crate::term::exit::ExitStatus;
+use crate::term::exit::{CommandError, CommandResult, ExitStatus};
 use crate::term::output::{OutputFormat, print, print_json};
 use phalanx_simulation::scenario;
 use report::SeedSweepReporter;
@@ -86,14 +86,12 @@ impl FromStr for SeedRange {
     }
 }
 
-pub(crate) fn run(args: &SimulateArgs) -> ExitStatus {
+pub(crate) fn run(args: &SimulateArgs) -> CommandResult {
     if args.schema {
         return print(scenario::SCHEMA.trim_end());
     }
-    let scenarios = match files::load(&args.files) {
-        Ok(scenarios) => scenarios,
-        Err(problems) => return report_usage_errors(&problems),
-    };
+    let scenarios = files::load(&args.files)
+        .map_err(|problems| CommandError::all(ExitStatus::Usage, problems))?;
     if args.check {
         let list = scenarios
             .iter()
@@ -106,19 +104,13 @@ pub(crate) fn run(args: &SimulateArgs) -> ExitStatus {
     if let Some(dir) = &args.report
         && let Err(error) = fs::create_dir_all(dir)
     {
-        return report_usage_errors(&[format!("--report {}: {error}", dir.display())]);
+        let text = format!("--report {}: {error}", dir.display());
+        return Err(CommandError::usage(text));
     }
     let jobs = seed_sweep::plan_jobs(&scenarios, args);
     let mut reporter = SeedSweepReporter::new(args, &jobs);
     seed_sweep::run_all(&jobs, args, |job, result| reporter.record(job, &result));
     reporter.finish(&jobs)
-}
-
-fn report_usage_errors(problems: &[String]) -> ExitStatus {
-    for problem in problems {
-        eprintln!("error: {problem}");
-    }
-    ExitStatus::Usage
 }
 
 #[cfg(test)]
@@ -156,7 +148,9 @@ mod tests {
                     },
                 );
             });
-            let code = ExitCode::from(reporter.finish(&jobs));
+            let code = reporter
+                .finish(&jobs)
+                .map_or_else(|error| error.exit.into(), |()| ExitCode::SUCCESS);
             assert_eq!(code, ExitCode::from(expected));
         }
     }

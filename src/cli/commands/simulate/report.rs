@@ -12,7 +12,7 @@ use serde::Serialize;
 
 use super::SimulateArgs;
 use super::seed_sweep::{SeedRun, SeedRunResult, replay_command, run_in_simulator};
-use crate::term::exit::ExitStatus;
+use crate::term::exit::{CommandError, CommandResult, ExitStatus, fail_unless};
 use crate::term::output::{OutputFormat, print};
 use phalanx_node::wall_clock;
 use phalanx_simulation::report::FaultImpact;
@@ -35,6 +35,8 @@ pub(super) struct SeedSweepReporter<'a> {
     not_repeatable: usize,
     /// How many HTML reports couldn't be written.
     unwritten: usize,
+    /// The first failure to write to standard output, if any.
+    printed: CommandResult,
     /// How many of the current scenario's seeds have run, and how many of those failed.
     seeds: (usize, usize),
 }
@@ -63,6 +65,7 @@ impl<'a> SeedSweepReporter<'a> {
             failures: 0,
             not_repeatable: 0,
             unwritten: 0,
+            printed: Ok(()),
             seeds: (0, 0),
         }
     }
@@ -111,25 +114,33 @@ impl<'a> SeedSweepReporter<'a> {
                 what: failure.as_ref().map(ToString::to_string),
                 timeline: &result.impacts,
             };
-            print(&serde_json::to_string(&line).expect("run records should serialize"));
+            self.print(&serde_json::to_string(&line).expect("run records should serialize"));
         } else if self.is_single_run && !result.impacts.is_empty() {
-            print(&format_timeline(&result.impacts));
+            self.print(&format_timeline(&result.impacts));
         }
         if job.is_last {
             let (seeds, failed) = std::mem::take(&mut self.seeds);
             let plural = if seeds == 1 { "" } else { "s" };
             match (self.args.format, failed) {
-                (OutputFormat::Json, _) => ExitStatus::Success,
-                (OutputFormat::Human, 0) => print(&format!("pass  {name}, {seeds} seed{plural}")),
+                (OutputFormat::Json, _) => {}
+                (OutputFormat::Human, 0) => {
+                    self.print(&format!("pass  {name}, {seeds} seed{plural}"))
+                }
                 (OutputFormat::Human, _) => {
-                    print(&format!("FAIL  {name}, {failed} of {seeds} seed{plural}"))
+                    self.print(&format!("FAIL  {name}, {failed} of {seeds} seed{plural}"))
                 }
             };
         }
     }
 
-    /// Prints the totals and returns the exit status.
-    pub(super) fn finish(self, jobs: &[SeedRun]) -> ExitStatus {
+    fn print(&mut self, text: &str) {
+        if self.printed.is_ok() {
+            self.printed = print(text);
+        }
+    }
+
+    /// Prints the totals.
+    pub(super) fn finish(self, jobs: &[SeedRun]) -> CommandResult {
         let scenarios = jobs.iter().filter(|job| job.is_last);
         let count = scenarios.clone().count();
         let large = scenarios.filter(|job| job.loaded.scenario.cost == ScenarioCost::Large);
@@ -143,11 +154,11 @@ impl<'a> SeedSweepReporter<'a> {
         let runs = jobs.len();
         let failures = self.failures;
         eprintln!("scenarios: {count}, runs: {runs}, failed: {failures}{note}");
-        match (self.not_repeatable, failures + self.unwritten) {
-            (0, 0) => ExitStatus::Success,
-            (0, _) => ExitStatus::CheckFailed,
-            _ => ExitStatus::NotRepeatable,
+        self.printed?;
+        if self.not_repeatable > 0 {
+            return Err(CommandError::silent(ExitStatus::NotRepeatable));
         }
+        fail_unless(failures + self.unwritten == 0)
     }
 }
 
