@@ -149,7 +149,7 @@ const fn row(code: RefusalCode) -> (&'static str, &'static str, Option<&'static 
             "a certificate's signature is invalid, possibly because two CAs share a name",
             "if you just replaced the CA, update every node's files. Otherwise, issue all \
              certificates from one CA and list it in every chain file. Each run of `phalanx certs \
-             dev --nodes` creates a new CA, so copy the files from one run to every node",
+             dev --nodes 3` creates a new CA, so copy the files from one run to every node",
             CHAIN,
         ),
         RefusalCode::WeakSignature => (
