@@ -23,14 +23,13 @@
 use std::fmt;
 use std::sync::Arc;
 
+use super::verify::VerifiedRecord;
 #[cfg(feature = "fault-injection")]
 use crate::fault_injection::FaultSwitch;
 use crate::member::{Generation, Incarnation, Lifecycle, MemberId, MemberRecord};
 use crate::swim::context::SwimContext;
 use crate::swim::{Member, SwimAction};
-use crate::wire::update::{
-    AccusationRef, RecordRef, SIGNATURE_LEN, UpdateRef, encode_signed_body, record_body,
-};
+use crate::wire::update::{AccusationRef, SIGNATURE_LEN, encode_signed_body, record_body};
 use phalanx_time::Timestamp;
 
 /// How far ahead of this node's incarnation an update can be and still be refuted.
@@ -109,50 +108,29 @@ impl LocalRecord {
         self.has_left = true;
     }
 
-    /// Handles an update about this node, returning whether it issued a newer record in response.
-    pub(crate) fn handle_update(
-        &mut self,
-        now: Timestamp,
-        context: &mut SwimContext,
-        update: &UpdateRef<'_>,
-    ) -> bool {
-        match update {
-            UpdateRef::Accusation(accusation) => self.handle_accusation(now, context, accusation),
-            UpdateRef::Record(record) => self.handle_record(now, context, record),
-        }
-    }
-
-    /// Returns whether the update accuses an earlier incarnation, meaning that the accuser has
+    /// Returns whether an accusation names an earlier incarnation, meaning that the accuser has
     /// missed this node's latest record.
-    pub(crate) fn is_outdated(&self, update: &UpdateRef<'_>) -> bool {
+    pub(crate) fn is_outdated(&self, accusation: &AccusationRef<'_>) -> bool {
         let current = self.member.version();
-        matches!(update, UpdateRef::Accusation(accusation)
-            if accusation.generation == current.generation && accusation.incarnation < current.incarnation)
+        accusation.generation == current.generation && accusation.incarnation < current.incarnation
     }
 
-    fn handle_record(
+    /// Supersedes a record that conflicts with ours, returning whether it issued a newer one.
+    pub(crate) fn handle_record(
         &mut self,
         now: Timestamp,
         context: &mut SwimContext,
-        record: &RecordRef<'_>,
+        record: &VerifiedRecord<'_>,
     ) -> bool {
-        let current = self.member.version();
-        let theirs = record.version();
-        let is_ours = *record.encoded == **self.member.encoded();
-        if self.has_left || is_ours || theirs.generation < current.generation {
+        if record.generation > self.member.generation() {
+            self.request_generation(context, record.generation);
             return false;
         }
-        if theirs.generation > current.generation {
-            self.request_generation(context, theirs.generation);
-            return false;
-        }
-        if theirs.incarnation < current.incarnation {
-            return false;
-        }
-        self.bump_incarnation(now, context, theirs.incarnation, ForeignUpdate::Record)
+        self.bump_incarnation(now, context, record.incarnation, ForeignUpdate::Record)
     }
 
-    fn handle_accusation(
+    /// Handles an accusation against this node, returning whether it was refuted.
+    pub(crate) fn handle_accusation(
         &mut self,
         now: Timestamp,
         context: &mut SwimContext,

@@ -10,4 +10,5 @@ pub(super) mod members;
 pub(super) mod stale;
 pub(super) mod suspicion;
 pub(super) mod untrusted;
+pub(super) mod verify;
 pub(super) mod view;

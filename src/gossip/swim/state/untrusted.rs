@@ -3,12 +3,17 @@
 //! Untrusted members aren't listed, receive no messages and produce no events. They are still
 //! included in the view hash and in digests. Otherwise, this node's view would never match the view
 //! of a peer that trusts them, however often the two nodes synced.
+//!
+//! Any member can add an entry here by inventing a CA, so an entry must have no effect on the id's
+//! real owner. The table never holds this node's id or a live member's, and has no say in whether a
+//! record is new or a sender is heard.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use crate::member::{Lifecycle, MemberId, MemberRecord, MemberVersion};
+use crate::member::{IdentityDigest, MemberId, MemberRecord, MemberVersion};
 use crate::wire::frame::DigestEntry;
 use crate::wire::hash::{id_hash, view_hash_term};
+use crate::wire::update::RecordRef;
 
 /// Maximum number of untrusted members to track. Any more are left out of the view hash, so views
 /// will appear to differ.
@@ -17,18 +22,22 @@ pub const UNTRUSTED_MAX: usize = 1_024;
 #[derive(Debug, Default)]
 pub(crate) struct UntrustedMembers {
     by_id: BTreeMap<MemberId, MemberRecord>,
-    by_hash: BTreeMap<u64, MemberId>,
+    id_hashes: BTreeSet<u64>,
     view_hash: u64,
 }
 
 impl UntrustedMembers {
-    /// Looks up an untrusted member's version by its [`id_hash`].
-    pub(crate) fn version_of_hash(&self, hash: u64) -> Option<MemberVersion> {
-        let id = self.by_hash.get(&hash)?;
-        self.version(id.as_str())
+    /// Returns whether there is an entry with this [`id_hash`].
+    pub(crate) fn contains_hash(&self, hash: u64) -> bool {
+        self.id_hashes.contains(&hash)
     }
 
-    pub(crate) fn version(&self, id: &str) -> Option<MemberVersion> {
+    /// Returns whether the entry for `id` is about this very identity.
+    pub(crate) fn contains(&self, id: &str, identity: Option<IdentityDigest>) -> bool {
+        self.by_id.get(id).is_some_and(|it| it.identity == identity)
+    }
+
+    fn version(&self, id: &str) -> Option<MemberVersion> {
         self.by_id.get(id).map(MemberRecord::version)
     }
 
@@ -49,8 +58,7 @@ impl UntrustedMembers {
         })
     }
 
-    /// Removes a member that a peer reports as dead or forgotten, if `version` supersedes the
-    /// stored one.
+    /// Removes a member that a peer reports as gone, if `version` supersedes the stored one.
     pub(crate) fn remove_if_superseded(&mut self, id: &str, version: &MemberVersion) {
         let current = self.version(id);
         if current.is_some_and(|current| version.supersedes(&current)) {
@@ -60,24 +68,16 @@ impl UntrustedMembers {
 
     pub(crate) fn remove(&mut self, id: &str) {
         if let Some(record) = self.by_id.remove(id) {
-            self.by_hash.remove(&id_hash(id));
+            self.id_hashes.remove(&id_hash(id));
             self.view_hash = self.view_hash.wrapping_sub(view_hash_term(&record));
         }
     }
 
-    /// Stores an untrusted member's record if it supersedes both the record already stored here and
-    /// `current`, which is the version in the member table.
-    pub(crate) fn update(&mut self, record: MemberRecord, current: Option<MemberVersion>) {
-        let version = record.version();
-        let known = self.version(record.id.as_str());
-        let is_newer = [current, known]
-            .into_iter()
-            .flatten()
-            .all(|current| version.supersedes(&current));
-        match record.lifecycle {
-            _ if !is_newer => {}
-            Lifecycle::Left => self.remove(record.id.as_str()),
-            Lifecycle::Active | Lifecycle::Draining => self.insert(record),
+    /// Stores an untrusted member's record if it supersedes the stored one.
+    pub(crate) fn update(&mut self, record: &RecordRef<'_>) {
+        let known = self.version(record.id);
+        if known.is_none_or(|known| record.version().supersedes(&known)) {
+            self.insert(record.to_record());
         }
     }
 
@@ -90,7 +90,7 @@ impl UntrustedMembers {
         if self.by_id.len() < UNTRUSTED_MAX {
             self.view_hash = self.view_hash.wrapping_add(view_hash_term(&record));
             let id = record.id.clone();
-            self.by_hash.insert(id_hash(id.as_str()), id.clone());
+            self.id_hashes.insert(id_hash(id.as_str()));
             self.by_id.insert(id, record);
         }
     }

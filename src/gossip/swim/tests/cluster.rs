@@ -208,12 +208,12 @@ impl SwimCluster {
             let mut replies_b = Vec::new();
             for entry in &to_b {
                 self.with(b, |swim| {
-                    replies_a.extend(swim.merge(now, &id_a, entry).unwrap());
+                    replies_a.extend(swim.merge(now, &id_a, entry, &mut AcceptAll).unwrap());
                 });
             }
             for entry in &to_a {
                 self.with(a, |swim| {
-                    replies_b.extend(swim.merge(now, &id_b, entry).unwrap());
+                    replies_b.extend(swim.merge(now, &id_b, entry, &mut AcceptAll).unwrap());
                 });
             }
             (to_a, to_b) = (replies_a, replies_b);
@@ -293,7 +293,8 @@ impl SwimCluster {
                 body,
             } => self.with(to, |swim| {
                 let body = GossipBody::decode(&body).unwrap();
-                let result = swim.handle_body(now, &name(from), generation, channel, &body);
+                let result =
+                    swim.handle_body(now, &name(from), generation, channel, &body, &mut AcceptAll);
                 assert!(!matches!(result, Err(GossipBodyError::Malformed(_))));
             }),
             NetworkEvent::FallbackProbe { from, to, probe } => {

@@ -327,8 +327,15 @@ fn ack_and_nack_return_on_the_channel_of_the_request() {
             let mut swim = swim_with_members(SwimConfig::lan(), &[record("a", 1, 0)]);
             let bytes = body(&request, &[]);
             let body = GossipBody::decode(&bytes).unwrap();
-            swim.handle_body(START, "a", Generation::new(1), channel, &body)
-                .unwrap();
+            swim.handle_body(
+                START,
+                "a",
+                Generation::new(1),
+                channel,
+                &body,
+                &mut AcceptAll,
+            )
+            .unwrap();
             let answered_on = match drain(&mut swim)[..] {
                 [SwimAction::Send { .. }] => Channel::Datagram,
                 [SwimAction::SendFrame { .. }] => Channel::Connection,
@@ -523,7 +530,7 @@ fn unknown_sender_or_generation_is_ignored() {
             Err(GossipBodyError::UnknownSender)
         };
         assert_eq!(
-            swim.handle_body(START, from, got, Channel::Datagram, &body),
+            swim.handle_body(START, from, got, Channel::Datagram, &body, &mut AcceptAll),
             expected
         );
     }
@@ -574,6 +581,7 @@ fn ping_is_acked_despite_malformed_update() {
         Generation::new(1),
         Channel::Datagram,
         &GossipBody::decode(&bytes).unwrap(),
+        &mut AcceptAll,
     );
     assert!(matches!(outcome, Err(GossipBodyError::Malformed(_))));
     assert_eq!(state(&swim, "b"), Some(MemberState::Alive));

@@ -10,6 +10,7 @@ mod scenarios;
 mod suspicion;
 mod sync;
 mod tombstones;
+mod verification;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -106,7 +107,8 @@ fn port_check(actions: &[SwimAction], member: &str) -> Option<u64> {
 
 fn admit_record(swim: &mut Swim, now: Timestamp, record: &MemberRecord) {
     let bytes = encode_record(record, &[]);
-    swim.admit(now, &decode_record(&bytes).unwrap());
+    swim.admit(now, &decode_record(&bytes).unwrap(), &mut AcceptAll)
+        .unwrap();
 }
 
 fn body(message: &GossipMessage<'_>, updates: &[Vec<u8>]) -> Vec<u8> {
@@ -134,8 +136,15 @@ fn receive(
 ) {
     let bytes = body(message, updates);
     let body = GossipBody::decode(&bytes).unwrap();
-    swim.handle_body(now, from, Generation::new(1), Channel::Datagram, &body)
-        .unwrap();
+    swim.handle_body(
+        now,
+        from,
+        Generation::new(1),
+        Channel::Datagram,
+        &body,
+        &mut AcceptAll,
+    )
+    .unwrap();
 }
 
 fn accusation(name: &str, version: (u64, u32), kind: AccusationKind, by: &str) -> Vec<u8> {

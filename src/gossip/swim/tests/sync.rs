@@ -75,10 +75,10 @@ fn views_converge_after_sync() {
     let mut b = named("b", &[record("c", 1, 1), record("e", 4, 0)]);
     let diff = a.view().compare(&b.view().digest());
     for entry in b.view().pages_for(&diff.want) {
-        assert_eq!(a.merge(START, &id("b"), &entry), Ok(None));
+        assert_eq!(a.merge(START, &id("b"), &entry, &mut AcceptAll), Ok(None));
     }
     for entry in diff.give {
-        assert_eq!(b.merge(START, &id("a"), &entry), Ok(None));
+        assert_eq!(b.merge(START, &id("a"), &entry, &mut AcceptAll), Ok(None));
     }
     assert_eq!(a.view().hash(), b.view().hash());
     assert!(a.view().compare(&b.view().digest()) == ViewDiff::default());
@@ -90,7 +90,9 @@ fn joiner_learns_all_members_from_full_view() {
     let contact = named("a", &[record("b", 1, 0), record("c", 1, 0)]);
     let mut joiner = named("j", &[]);
     for entry in contact.view().all_entries() {
-        joiner.merge(START, &id("a"), &entry).unwrap();
+        joiner
+            .merge(START, &id("a"), &entry, &mut AcceptAll)
+            .unwrap();
     }
     assert_eq!(joiner.view().live_len(), 4);
     assert_eq!(
@@ -104,7 +106,8 @@ fn sync_sends_tombstone_only_if_peer_is_outdated() {
     let mut a = named("a", &[record("dead", 1, 1), record("gone", 1, 1)]);
     kill(&mut a, "dead");
     let left_entry = entry(&left("gone", 1, 1), None);
-    a.merge(START, &id("x"), &left_entry).unwrap();
+    a.merge(START, &id("x"), &left_entry, &mut AcceptAll)
+        .unwrap();
     assert_eq!(a.view().digest().len(), 2);
     assert_eq!(a.view().all_entries().len(), 2);
     assert_eq!(a.view().pages_for(&[id_hash("dead"), id_hash("gone")]), []);
@@ -128,16 +131,25 @@ fn sync_sends_tombstone_only_if_peer_is_outdated() {
         record("dead", 1, 0),
         record("dead", 0, 7),
     ] {
-        let reply = a.merge(START, &id("x"), &entry(&older, None));
+        let reply = a.merge(START, &id("x"), &entry(&older, None), &mut AcceptAll);
         assert_eq!(reply, Ok(Some(death.clone())), "{older:?}");
     }
-    assert_eq!(a.merge(START, &id("x"), &death), Ok(None), "the same");
+    assert_eq!(
+        a.merge(START, &id("x"), &death, &mut AcceptAll),
+        Ok(None),
+        "the same"
+    );
 
     // The entry is newer but also dead, so it updates the tombstone without reviving the member.
     death = entry(&record("dead", 1, 2), Some(WireAccusationKind::Dead));
-    assert_eq!(a.merge(START, &id("x"), &death), Ok(None));
+    assert_eq!(a.merge(START, &id("x"), &death, &mut AcceptAll), Ok(None));
     assert_eq!(state(&a, "dead"), Some(MemberState::Dead));
-    let reply = a.merge(START, &id("x"), &entry(&record("dead", 1, 2), None));
+    let reply = a.merge(
+        START,
+        &id("x"),
+        &entry(&record("dead", 1, 2), None),
+        &mut AcceptAll,
+    );
     assert_eq!(reply, Ok(Some(death)));
     assert_eq!(events(&mut a), [Event::MemberLeft(left("gone", 1, 1))]);
 }
@@ -149,7 +161,7 @@ fn sync_ignores_tombstones_of_unknown_members() {
         entry(&record("u", 1, 0), Some(WireAccusationKind::Dead)),
         entry(&left("u", 1, 0), None),
     ] {
-        assert_eq!(a.merge(START, &id("b"), &entry), Ok(None));
+        assert_eq!(a.merge(START, &id("b"), &entry, &mut AcceptAll), Ok(None));
         assert_eq!(state(&a, "u"), None);
     }
 }
@@ -160,7 +172,7 @@ fn distrusted_member_is_revived_only_by_higher_incarnation() {
     a.distrust(START, "c", RefusalCode::CertificateRevoked);
     for (incarnation, expected) in [(0, MemberState::Dead), (1, MemberState::Alive)] {
         let page = entry(&record("c", 1, incarnation), None);
-        a.merge(START, &id("c"), &page).unwrap();
+        a.merge(START, &id("c"), &page, &mut AcceptAll).unwrap();
         assert_eq!(state(&a, "c"), Some(expected));
     }
     assert_eq!(a.view().untrusted().count(), 0);
@@ -171,7 +183,7 @@ fn accusation_learned_by_sync_is_forwarded_only_to_accused() {
     for kind in [WireAccusationKind::Suspect, WireAccusationKind::Dead] {
         let mut a = named("a", &[record("b", 1, 0), record("c", 1, 0)]);
         let death = entry(&record("c", 1, 0), Some(kind));
-        a.merge(START, &id("b"), &death).unwrap();
+        a.merge(START, &id("b"), &death, &mut AcceptAll).unwrap();
         a.handle_timeout(START);
         let actions = drain(&mut a);
         let accused = accusation("c", (1, 0), AccusationKind::Suspect, "b");
@@ -196,7 +208,7 @@ fn synced_tombstone_triggers_one_probe() {
         let (mut a, _) = with_members(3);
         let accused = entry(&record("m0", 1, incarnation), Some(kind));
         for _ in 0..2 {
-            a.merge(START, &id("m1"), &accused).unwrap();
+            a.merge(START, &id("m1"), &accused, &mut AcceptAll).unwrap();
         }
         assert_eq!(a.stats().probes_started, probes, "{kind:?}, {incarnation}");
         assert_eq!(state(&a, "m0"), Some(MemberState::Alive));
@@ -209,7 +221,7 @@ fn synced_tombstones_start_few_probes() {
     let (mut a, members) = with_members(200);
     for member in &members[1..] {
         let death = entry(member, Some(WireAccusationKind::Dead));
-        a.merge(START, &id("m0"), &death).unwrap();
+        a.merge(START, &id("m0"), &death, &mut AcceptAll).unwrap();
     }
     assert_eq!(a.stats().probes_started, TOMBSTONE_PROBES_MAX as u64);
 }
@@ -222,10 +234,11 @@ fn sync_confirms_suspicion_by_dead_but_not_suspect_entry() {
     receive(&mut a, START, "d", &GossipMessage::Gossip, &[accused]);
     let deadline = a.view.suspicions.next_timeout();
     let suspicion = entry(&record("c", 1, 0), Some(WireAccusationKind::Suspect));
-    a.merge(START, &id("b"), &suspicion).unwrap();
+    a.merge(START, &id("b"), &suspicion, &mut AcceptAll)
+        .unwrap();
     assert_eq!(a.view.suspicions.next_timeout(), deadline);
     let death = entry(&record("c", 1, 0), Some(WireAccusationKind::Dead));
-    a.merge(START, &id("b"), &death).unwrap();
+    a.merge(START, &id("b"), &death, &mut AcceptAll).unwrap();
     assert_eq!(state(&a, "c"), Some(MemberState::Suspect));
     assert!(a.view.suspicions.next_timeout() < deadline);
 }
@@ -239,7 +252,7 @@ fn accusations_forwarded_per_gossip_round_are_bounded() {
     a.dissemination.clear();
     for record in &members {
         let death = entry(record, Some(WireAccusationKind::Dead));
-        a.merge(START, &id("b"), &death).unwrap();
+        a.merge(START, &id("b"), &death, &mut AcceptAll).unwrap();
     }
     // Discard the probes triggered by the tombstones.
     drain(&mut a);
@@ -275,7 +288,7 @@ fn sync_refutes_stale_entry_about_local_node() {
     ];
     for (remote, incarnation, has_reply) in table {
         let mut a = named("a", &[record("b", 1, 0)]);
-        let reply = a.merge(START, &id("b"), &remote).unwrap();
+        let reply = a.merge(START, &id("b"), &remote, &mut AcceptAll).unwrap();
         let expected = entry(&record("a", 1, incarnation), None);
         assert_eq!(reply, has_reply.then_some(expected), "{remote:?}");
         assert_eq!(a.local().record().incarnation.get(), incarnation);
@@ -289,7 +302,7 @@ fn malformed_sync_entry_fails_without_effect() {
         record: vec![1, 2, 3],
         accusation: None,
     };
-    assert!(a.merge(START, &id("b"), &broken).is_err());
+    assert!(a.merge(START, &id("b"), &broken, &mut AcceptAll).is_err());
     assert_eq!(drain(&mut a), []);
 }
 
@@ -315,6 +328,6 @@ fn tombstone_ignores_entry_of_last_generation() {
     declare_dead(&mut swim, "a");
     let last = record("a", Generation::MAX.get(), 0);
     let dead = entry(&last, Some(WireAccusationKind::Dead));
-    swim.merge(START, &id("b"), &dead).unwrap();
+    swim.merge(START, &id("b"), &dead, &mut AcceptAll).unwrap();
     assert_eq!(*swim.member("a").unwrap().record(), record("a", 1, 0));
 }

@@ -1,0 +1,133 @@
+//! The entry points for records and accusations, whether they arrive by gossip, sync or join.
+
+use super::probe::awareness::HealthEvent;
+use super::state::verify::{RecordRejection, RecordVerifier, VerifiedRecord};
+use super::{MEMBERS_MAX, Member, Swim};
+use crate::member::{MemberState, MemberVersion};
+use crate::wire::update::{AccusationKind, AccusationRef, RecordRef};
+use phalanx_time::Timestamp;
+
+impl Swim {
+    /// Verifies and applies a record, unless it's stale or the table is full. Returns whether
+    /// anything changed.
+    ///
+    /// `remote` is the member's version according to `from`, which only differs from the record's
+    /// version if a page marks the member suspect or dead.
+    pub(crate) fn receive_record(
+        &mut self,
+        now: Timestamp,
+        from: &str,
+        record: &RecordRef<'_>,
+        remote: MemberVersion,
+        verifier: &mut dyn RecordVerifier,
+    ) -> Result<bool, RecordRejection> {
+        if !remote.state.is_live() {
+            self.view.untrusted.remove_if_superseded(record.id, &remote);
+        }
+        let index = self.view.members.find(record.id);
+        if !self.view.is_new_record(record, index) {
+            return Ok(false);
+        }
+        if record.id == self.view.local.id().as_str() {
+            let record = VerifiedRecord::new(record, None, verifier)?;
+            let has_refuted = self
+                .view
+                .local
+                .handle_record(now, &mut self.context, &record);
+            if has_refuted {
+                self.publish_refutation(now);
+            }
+            return Ok(has_refuted);
+        }
+
+        let current = index.map(|index| self.view.members.member(index));
+        if current.is_none() && !remote.state.is_live() {
+            return Ok(false);
+        }
+        let is_live = current.is_some_and(|member| member.state().is_live());
+        let is_joining = !is_live && remote.state.is_live();
+        if is_joining && self.view.members.live_len() >= MEMBERS_MAX {
+            self.context.stats.members_refused += 1;
+            return Ok(false);
+        }
+        let record =
+            VerifiedRecord::new(record, current, verifier).inspect_err(
+                |rejection| match rejection {
+                    RecordRejection::Untrusted if is_joining => self.view.untrusted.update(record),
+                    RecordRejection::OtherKey => self.accuse_predecessor(now, from, record),
+                    _ => {}
+                },
+            )?;
+
+        match index {
+            Some(index) if !is_live && remote.state == MemberState::Dead => {
+                self.view.members.replace_dead_record(now, index, &record);
+            }
+            _ => {
+                let changed = self.updates(now).apply_record(index, &record);
+                self.handle_change(now, Some(changed));
+            }
+        }
+        Ok(true)
+    }
+
+    /// Applies an accusation and returns whether anything changed.
+    pub(crate) fn receive_accusation(
+        &mut self,
+        now: Timestamp,
+        accusation: &AccusationRef<'_>,
+    ) -> bool {
+        if accusation.id != self.view.local.id().as_str() {
+            let changed = self.updates(now).apply_accusation(accusation);
+            let is_new = self.handle_change(now, changed);
+            if accusation.kind != AccusationKind::Suspect
+                && let Some(index) = self.view.members.find(accusation.id)
+                && accusation
+                    .version()
+                    .is_same_incarnation(&self.view.members.version(index))
+            {
+                self.probes(now).handle_death_accusation(index);
+            }
+            return is_new;
+        }
+        let local = &mut self.view.local;
+        let has_refuted = local.handle_accusation(now, &mut self.context, accusation);
+        if has_refuted {
+            self.publish_refutation(now);
+        } else if local.is_outdated(accusation) {
+            // Requeue the record even if it's still in the queue, to reset its transmit count. Acks
+            // leave out updates that have been sent many times, but our ack must carry the record
+            // in case it is answering a final check.
+            self.gossip_local_record();
+        }
+        has_refuted
+    }
+
+    /// Handles a record whose id is still bound to a live member with another key.
+    ///
+    /// The sender can only have accepted the later generation after seeing the previous member die
+    /// or leave. The record therefore counts as a `Dead` accusation against the previous member, in
+    /// place of the one that this node missed. Probing alone wouldn't reveal the death, because
+    /// relays would reach the successor under the same id. If the previous member is in fact alive,
+    /// it refutes the accusation and keeps its id.
+    fn accuse_predecessor(&mut self, now: Timestamp, from: &str, record: &RecordRef<'_>) {
+        let known = self.member(record.id).map(Member::version);
+        if let Some(known) = known.filter(|known| known.generation < record.generation) {
+            let accusation = AccusationRef {
+                id: record.id,
+                generation: known.generation,
+                incarnation: known.incarnation,
+                kind: AccusationKind::Dead,
+                accuser: from,
+            };
+            self.receive_accusation(now, &accusation);
+        }
+    }
+
+    fn publish_refutation(&mut self, now: Timestamp) {
+        self.prober
+            .awareness
+            .record(HealthEvent::Refuted { at: now });
+        self.publish(self.context.config.broadcast_disputes);
+    }
+}

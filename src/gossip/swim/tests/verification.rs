@@ -1,0 +1,111 @@
+//! Tests for when records are verified, and for what a rejected record can still do.
+
+use super::*;
+use crate::member::IdentityDigest;
+use crate::wire::frame::{SyncPageEntry, WireAccusationKind};
+use crate::wire::hash::id_hash;
+use crate::wire::update::RecordRef;
+
+/// Rejects every record as untrusted, and counts them.
+#[derive(Default)]
+struct TrustNobody(usize);
+
+impl RecordVerifier for TrustNobody {
+    fn verify(&mut self, _: &RecordRef<'_>, _: Option<&Member>) -> Result<(), RecordRejection> {
+        self.0 += 1;
+        Err(RecordRejection::Untrusted)
+    }
+}
+
+fn swim_with_tombstone() -> Swim {
+    let others = [record("live", 1, 1), record("dead", 1, 1)];
+    let mut swim = swim_with_members(SwimConfig::lan(), &others);
+    declare_dead(&mut swim, "dead");
+    drain(&mut swim);
+    swim
+}
+
+/// Delivers a record with every verdict and then by gossip. Returns how often it was verified.
+fn deliver_untrusted(swim: &mut Swim, record: &MemberRecord) -> usize {
+    use WireAccusationKind::{Dead, Suspect};
+    let mut verifier = TrustNobody::default();
+    for accusation in [None, Some(Suspect), Some(Dead)] {
+        let record = encode_record(record, &[]);
+        let entry = SyncPageEntry { record, accusation };
+        swim.merge(START, &id("live"), &entry, &mut verifier)
+            .unwrap();
+    }
+    let bytes = body(&GossipMessage::Gossip, &[encode_record(record, &[])]);
+    let body = GossipBody::decode(&bytes).unwrap();
+    swim.handle_body(
+        START,
+        "live",
+        Generation::new(1),
+        Channel::Datagram,
+        &body,
+        &mut verifier,
+    )
+    .unwrap();
+    verifier.0
+}
+
+fn impostor(name: &str) -> MemberRecord {
+    MemberRecord {
+        identity: Some(IdentityDigest([9; 16])),
+        ..record(name, 9, 0)
+    }
+}
+
+#[test]
+fn known_records_are_not_verified() {
+    for known in [
+        record("live", 1, 1),
+        record("live", 1, 0),
+        record("dead", 1, 1),
+        record("me", 1, 0),
+        left("unknown", 1, 0),
+    ] {
+        let verified = deliver_untrusted(&mut swim_with_tombstone(), &known);
+        assert_eq!(verified, 0, "{known:?} should be dropped unverified");
+    }
+}
+
+#[test]
+fn untrusted_record_leaves_live_ids_alone() {
+    for name in ["live", "me"] {
+        let mut swim = swim_with_tombstone();
+        let before = swim.view().digest();
+        assert_eq!(deliver_untrusted(&mut swim, &impostor(name)), 4);
+        assert_eq!(swim.view().digest(), before);
+        assert_eq!(drain(&mut swim), []);
+    }
+}
+
+#[test]
+fn untrusted_record_does_not_block_real_member() {
+    for name in ["dead", "unknown"] {
+        let mut swim = swim_with_tombstone();
+        deliver_untrusted(&mut swim, &impostor(name));
+        assert_eq!(swim.view().untrusted().count(), 1);
+        assert!(!swim.view().is_untrusted(swim.member("dead").unwrap()));
+
+        let real = Swim::new(START, SwimConfig::lan(), record(name, 1, 2), 7);
+        let diff = swim.view().compare(&real.view().digest());
+        assert_eq!(diff.want, [id_hash(name)]);
+        let update = real.local().encoded().to_vec();
+        receive(&mut swim, START, "dead", &GossipMessage::Gossip, &[update]);
+        assert_eq!(state(&swim, name), Some(MemberState::Alive));
+        assert_eq!(swim.view().untrusted().count(), 0);
+    }
+}
+
+#[test]
+fn untrusted_member_is_dropped_when_it_leaves() {
+    let mut swim = swim_with_tombstone();
+    let before = swim.view().hash();
+    deliver_untrusted(&mut swim, &impostor("unknown"));
+    assert_ne!(swim.view().hash(), before);
+    let update = encode_record(&left("unknown", 9, 0), &[]);
+    receive(&mut swim, START, "live", &GossipMessage::Gossip, &[update]);
+    assert_eq!(swim.view().hash(), before);
+}
