@@ -80,7 +80,7 @@ impl Membership {
                 let link = link.clone();
                 self.as_joiner().handle_frame(&link, frame)?;
             }
-            (LinkOwner::IncomingJoin { .. }, Some(link), frame) => {
+            (LinkOwner::IncomingJoin, Some(link), frame) => {
                 let link = link.clone();
                 if self.as_contact().handle_frame(&link, frame)? == JoinProgress::Admitted {
                     self.outgoing.record_other_source();
@@ -122,9 +122,7 @@ impl Membership {
             HandshakeStep::AuthorizeDialer(dialer) => self.answer_dialer(link, &dialer)?,
             HandshakeStep::AuthorizeListener(link) => self.answer_listener(&link)?,
             HandshakeStep::Serve(link) => match link.purpose() {
-                LinkPurpose::Join | LinkPurpose::DryRun(_) => {
-                    self.links.assign_to_join(&link, None)
-                }
+                LinkPurpose::Join | LinkPurpose::DryRun(_) => self.links.assign_to_join(&link),
                 LinkPurpose::Member => self.open_member_link(&link),
                 LinkPurpose::Messages => self.open_message_link(&link),
                 // Only the contact point's `Bye` is left.
@@ -195,7 +193,7 @@ impl Membership {
             }
             // These owners never dial.
             LinkOwner::Accepted
-            | LinkOwner::IncomingJoin { .. }
+            | LinkOwner::IncomingJoin
             | LinkOwner::Member(_)
             | LinkOwner::Messages(..) => {}
         }
@@ -233,7 +231,7 @@ impl Membership {
     pub(crate) fn expire_links(&mut self) {
         while let Some(link) = self.links.next_expired(self.context.now) {
             match self.links.owner(link) {
-                Some(LinkOwner::IncomingJoin { .. }) => self.as_contact().handle_timeout(link),
+                Some(LinkOwner::IncomingJoin) => self.as_contact().handle_timeout(link),
                 _ => self.links.time_out(&mut self.context, link),
             }
             // A failed dial-back ends its join, which mustn't then time out as well.
@@ -249,6 +247,7 @@ impl Membership {
         let code = closed.end.code();
         let context = &mut self.context;
         self.identities.cache_mut().cancel(link);
+        self.identities.forget_strangers(&self.links);
         // How a refusal is reported depends on the join that it ends, so this has to come first.
         if closed.is_unexpected {
             let reason = self.outgoing.reason(closed.addr);
@@ -258,7 +257,7 @@ impl Membership {
         match &closed.owner {
             LinkOwner::Accepted | LinkOwner::Messages(..) => {}
             LinkOwner::OutgoingJoin(_) => self.as_joiner().handle_closed(&closed),
-            LinkOwner::IncomingJoin { evict } => self.as_contact().handle_closed(link, *evict),
+            LinkOwner::IncomingJoin => self.as_contact().handle_closed(link),
             LinkOwner::OldAddress { .. } => self.as_contact().handle_old_address_closed(link),
             LinkOwner::DialBack(_) => self.as_contact().handle_dial_back_closed(link, code),
             // This is ignored if the check has already succeeded.
