@@ -41,10 +41,14 @@ impl Swim {
         }
 
         let current = index.map(|index| self.view.members.member(index));
-        if current.is_none() && !remote.state.is_live() {
+        let state = current.map(Member::state);
+        // A peer's tombstone neither adds a member nor turns a leave into a death.
+        if state.is_none() && !remote.state.is_live()
+            || state == Some(MemberState::Left) && remote.state == MemberState::Dead
+        {
             return Ok(false);
         }
-        let is_live = current.is_some_and(|member| member.state().is_live());
+        let is_live = state.is_some_and(MemberState::is_live);
         let is_joining = !is_live && remote.state.is_live();
         if is_joining && self.view.members.live_len() >= MEMBERS_MAX {
             self.context.stats.members_refused += 1;

@@ -167,6 +167,14 @@ fn sync_ignores_tombstones_of_unknown_members() {
 }
 
 #[test]
+fn sync_never_turns_leave_into_death() {
+    let mut a = named("a", &[record("c", 1, 0), left("c", 1, 0)]);
+    let death = entry(&record("c", 2, 0), Some(WireAccusationKind::Dead));
+    assert_eq!(a.merge(START, &id("b"), &death, &mut AcceptAll), Ok(None));
+    assert_eq!(state(&a, "c"), Some(MemberState::Left));
+}
+
+#[test]
 fn distrusted_member_is_revived_only_by_higher_incarnation() {
     let mut a = named("a", &[record("c", 1, 0)]);
     a.distrust(START, "c", RefusalCode::CertificateRevoked);
