@@ -257,35 +257,51 @@ impl LoadedScenario {
     ///
     /// Returns the same errors as [`LoadedScenario::load`].
     pub fn parse(text: &str, file: &Path) -> Result<Self, ScenarioError> {
-        let file = file.to_owned();
-        let scenario = serde_saphyr::from_str(text).map_err(|error| explain(&error));
-        let checked = scenario.and_then(|mut scenario: Scenario| {
-            if scenario.name.is_empty() {
-                scenario.name = file
-                    .file_stem()
-                    .unwrap_or_default()
-                    .to_string_lossy()
-                    .into_owned();
-            }
-            if scenario.duration.is_zero() {
-                scenario.duration = Scenario::UNLIMITED;
-            }
-            let node_table = spec::validate::check(&scenario, text, &file)?;
-            if scenario.duration == Scenario::UNLIMITED {
-                scenario.duration = DurationSpec(RunPlan::default_duration(&scenario, &node_table));
-            }
-            Ok((scenario, node_table))
-        });
-        let (scenario, node_table) = match checked {
-            Ok(checked) => checked,
-            Err((line, message)) => {
-                return Err(ScenarioError::Invalid {
-                    file,
-                    line,
-                    message,
-                });
-            }
+        let scenario =
+            serde_saphyr::from_str(text).map_err(|error| invalid(file, explain(&error)))?;
+        Self::validate(scenario, text, file)
+    }
+
+    /// Builds a scenario that injects faults into `count` nodes and only checks the invariants.
+    pub(crate) fn from_timeline(
+        timeline: Vec<TimelineEntry>,
+        count: u32,
+        duration: Duration,
+    ) -> Result<Self, ScenarioError> {
+        let scenario = Scenario {
+            version: 1,
+            name: String::new(),
+            about: String::new(),
+            cost: ScenarioCost::Quick,
+            duration: DurationSpec(duration),
+            nodes: NodesSpec {
+                count: Some(count),
+                ..NodesSpec::default()
+            },
+            network: NetworkSpec::default(),
+            timeline,
+            expect: Expectations {
+                only_invariants: true,
+                ..Expectations::default()
+            },
         };
+        Self::validate(scenario, "", TIMELINE_NAME.as_ref())
+    }
+
+    /// Fills in the defaults and validates the result. `text` is only used to find line numbers.
+    fn validate(mut scenario: Scenario, text: &str, file: &Path) -> Result<Self, ScenarioError> {
+        if scenario.name.is_empty() {
+            let stem = file.file_stem().unwrap_or_default();
+            scenario.name = stem.to_string_lossy().into_owned();
+        }
+        if scenario.duration.is_zero() {
+            scenario.duration = Scenario::UNLIMITED;
+        }
+        let node_table =
+            spec::validate::check(&scenario, text, file).map_err(|error| invalid(file, error))?;
+        if scenario.duration == Scenario::UNLIMITED {
+            scenario.duration = DurationSpec(RunPlan::default_duration(&scenario, &node_table));
+        }
         let restarts = scenario
             .timeline
             .iter()
@@ -295,20 +311,16 @@ impl LoadedScenario {
             });
         for overrides in restarts.map(Some).chain([None]) {
             for (_, member) in node_table.groups() {
-                let settings = member.settings(overrides, &file)?;
+                let settings = member.settings(overrides, file)?;
                 if let Some(message) = node_table.find_unknown_voter(&settings) {
                     let config = overrides.or_else(|| member.config.last());
                     let line = config.map_or(1, |config| config.0.referenced.line());
-                    return Err(ScenarioError::Invalid {
-                        file,
-                        line,
-                        message,
-                    });
+                    return Err(invalid(file, (line, message)));
                 }
             }
         }
         Ok(Self {
-            file,
+            file: file.to_owned(),
             scenario,
             node_table,
         })
@@ -330,6 +342,25 @@ impl LoadedScenario {
             plan,
             node_table,
         }
+    }
+}
+
+/// Stands in for the file name in errors about a timeline that didn't come from a file.
+const TIMELINE_NAME: &str = "faults";
+
+/// Parses a list of timeline entries, ignoring indentation.
+pub(crate) fn parse_timeline(text: &str) -> Result<Vec<TimelineEntry>, ScenarioError> {
+    let lines: Vec<_> = text.lines().map(str::trim).collect();
+    serde_saphyr::from_str(&lines.join("\n"))
+        .map(Option::unwrap_or_default)
+        .map_err(|error| invalid(TIMELINE_NAME.as_ref(), explain(&error)))
+}
+
+fn invalid(file: &Path, (line, message): spec::validate::ScenarioLineError) -> ScenarioError {
+    ScenarioError::Invalid {
+        file: file.to_owned(),
+        line,
+        message,
     }
 }
 

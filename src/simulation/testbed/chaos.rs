@@ -20,8 +20,8 @@ use super::run::TestError;
 use crate::model::nodes::NodeId;
 use crate::model::rng::SimRng;
 use crate::scenario::{
-    ChaosSpec, DurationSpec, FaultAction, FaultMix, FaultSpec, LoadedScenario, RestartSpec,
-    RunPlan, TimelineEntry,
+    ChaosSpec, DurationSpec, FaultAction, FaultMix, FaultSpec, LoadedScenario, NodeSelector,
+    RestartSpec, RunPlan, TimelineEntry, parse_timeline,
 };
 use phalanx_node::NodeBuilder;
 
@@ -102,7 +102,8 @@ impl Testbed {
         self.chaos_plan
             .lock()
             .iter()
-            .flat_map(fault_lines)
+            .flat_map(planned_faults)
+            .map(|fault| fault.to_line())
             .collect()
     }
 
@@ -296,30 +297,21 @@ impl Chaos {
     /// Builds the plan from the replayed faults, or else from random ones.
     fn plan(&self, begin: Duration) -> Result<RunPlan, TestError> {
         let seed = self.testbed.network.lock().transcript.seed();
-        let replay = self.testbed.replay.clone().or_else(|| self.replay.clone());
-        let faults = match replay {
-            Some(faults) => faults,
-            None => {
+        let faults = match (&self.testbed.replay, &self.replay) {
+            (Some(faults), _) => faults.clone(),
+            (None, Some(text)) => parse_timeline(text)?,
+            (None, None) => {
                 let mut rng = SimRng::new(seed, "chaos");
                 let mut draws = (0..DRAWS_MAX).map(|_| self.draw(begin, &mut rng));
-                fault_list(&draws.find(|faults| !faults.is_empty()).ok_or(
+                draws.find(|faults| !faults.is_empty()).ok_or(
                     "the chaos test has no faults; raise `duration` or `max_at_once`, or lower \
                      `mean_gap`",
-                )?)
+                )?
             }
         };
-        let lines: Vec<_> = faults.lines().map(str::trim).collect();
         let end = begin + self.duration;
-        let scenario = format!(
-            "timeline:\n  {}\nversion: 1\nname: faults\nabout: chaos\ncost: quick\nduration: {}\n\
-             nodes: {{count: {}}}\nexpect: {{only_invariants: true}}",
-            lines.join("\n  "),
-            String::from(DurationSpec(end)),
-            self.members,
-        );
-        let plan = LoadedScenario::parse(&scenario, "faults".as_ref())?
-            .case(seed)
-            .plan;
+        let scenario = LoadedScenario::from_timeline(faults, self.members, end)?;
+        let plan = scenario.case(seed).plan;
         let now = self.testbed.elapsed();
         if let Some(span) = plan
             .spans
@@ -335,8 +327,8 @@ impl Chaos {
         Ok(plan)
     }
 
-    /// Generates random faults, one per line, skipping any that would have no effect.
-    fn draw(&self, begin: Duration, rng: &mut SimRng) -> Vec<String> {
+    /// Generates random faults, skipping any that would have no effect.
+    fn draw(&self, begin: Duration, rng: &mut SimRng) -> Vec<TimelineEntry> {
         let spec = ChaosSpec {
             mean_gap: DurationSpec(self.mean_gap),
             max_at_once: self.max_at_once,
@@ -351,15 +343,14 @@ impl Chaos {
             }
             let at = fault.when.at.unwrap_or_default().0;
             let mut active = faults.iter().filter(|other| other.end() >= at);
-            let is_stopped = process_of(&fault).is_some_and(|process| {
-                active.any(|other| process_of(other).as_ref() == Some(&process))
-            });
+            let is_stopped = process_of(&fault)
+                .is_some_and(|process| active.any(|other| process_of(other) == Some(process)));
             let cuts_nothing = matches!(&fault.what, FaultSpec::Partition(sets) if sets.len() < 2);
             if !is_stopped && !cuts_nothing {
                 faults.push(fault);
             }
         }
-        faults.iter().map(TimelineEntry::to_line).collect()
+        faults
     }
 
     /// Runs each step when it is due, updating `handles` as members restart.
@@ -446,24 +437,24 @@ fn name(node: NodeId) -> String {
 }
 
 /// Returns the member that must be running for this fault to apply, if any.
-fn process_of(fault: &TimelineEntry) -> Option<String> {
+const fn process_of(fault: &TimelineEntry) -> Option<&NodeSelector> {
     match &fault.what {
         FaultSpec::Blackhole(nodes)
         | FaultSpec::Crash(nodes)
         | FaultSpec::Leave(nodes)
         | FaultSpec::Pause(nodes)
-        | FaultSpec::Restart(RestartSpec { nodes, .. }) => Some(nodes.to_string()),
+        | FaultSpec::Restart(RestartSpec { nodes, .. }) => Some(nodes),
         _ => None,
     }
 }
 
-/// Formats a plan's faults, one per line.
-pub(super) fn fault_lines(plan: &RunPlan) -> Vec<String> {
-    let faults = plan.faults.iter();
-    faults.map(|(_, fault)| fault.to_line()).collect()
+/// Returns a plan's faults, with one entry per occurrence.
+pub(super) fn planned_faults(plan: &RunPlan) -> Vec<TimelineEntry> {
+    plan.faults.iter().map(|(_, fault)| fault.clone()).collect()
 }
 
-/// Joins faults into a list that [`Chaos::replay`] accepts.
-pub(super) fn fault_list(faults: &[String]) -> String {
-    format!("[{}]", faults.join(", "))
+/// Formats faults as a list that [`Chaos::replay`] accepts.
+pub(super) fn fault_list(faults: &[TimelineEntry]) -> String {
+    let lines: Vec<_> = faults.iter().map(TimelineEntry::to_line).collect();
+    format!("[{}]", lines.join(", "))
 }

@@ -43,7 +43,7 @@ use crate::model::ca::NodeCertificate;
 use crate::model::fault_rule::{FaultEffect, FaultRule, IpProtocol, RuleId};
 use crate::model::nodes::{LinkSet, NodeId};
 use crate::model::rng::SimRng;
-use crate::scenario::RunPlan;
+use crate::scenario::{RunPlan, TimelineEntry};
 use phalanx_gossip::member::MemberId;
 use phalanx_node::{Node, NodeBuilder};
 use phalanx_trust::{InlinePem, SystemRoots, TlsConfig};
@@ -83,7 +83,7 @@ pub struct Testbed {
     random: Arc<Mutex<SimRng>>,
     time_limit: watch::Sender<Duration>,
     /// Faults for a chaos test to replay instead of its own.
-    replay: Option<String>,
+    replay: Option<Vec<TimelineEntry>>,
     /// The chaos test's plan, set once fault injection begins.
     chaos_plan: Arc<Mutex<Option<RunPlan>>>,
     /// Members whose chaos test program has started but hasn't yet returned its handle.
@@ -92,7 +92,11 @@ pub struct Testbed {
 
 // Members.
 impl Testbed {
-    fn new(seed: u64, processes: Arc<TestbedProcesses>, replay: Option<String>) -> Self {
+    fn new(
+        seed: u64,
+        processes: Arc<TestbedProcesses>,
+        replay: Option<Vec<TimelineEntry>>,
+    ) -> Self {
         Self {
             network: SharedNet::new(seed),
             processes,

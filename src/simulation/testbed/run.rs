@@ -21,7 +21,7 @@ use super::logs::RunSubscriber;
 use super::processes::TestbedProcesses;
 use super::sockets::{SharedNet, seed_tls};
 use super::summary::FailedRun;
-use crate::scenario::drop_ranges;
+use crate::scenario::{TimelineEntry, drop_ranges, parse_timeline};
 
 pub(super) type TestError = Box<dyn Error + Send + Sync>;
 
@@ -50,7 +50,8 @@ const VIRTUAL_CLOCK_LEAD: Duration = Duration::from_secs(7 * 86_400);
 ///
 /// # Panics
 ///
-/// Panics if called from within a tokio runtime, if `seeds` is empty, or if a run fails.
+/// Panics if called from within a tokio runtime, if `seeds` is empty, if one of these variables is
+/// invalid, or if a run fails.
 ///
 /// A run fails when the test returns an error or reaches its [time limit](Testbed::set_time_limit).
 /// It also fails when any task, handler or blocking work panics, even if the program catches the
@@ -93,11 +94,13 @@ pub fn for_each_seed(
         !seeds.is_empty(),
         "`for_each_seed` needs at least one seed; pass a range such as `1..=10`"
     );
-    let faults = env::var(FAULTS_VAR).ok();
+    let faults = env::var(FAULTS_VAR).ok().map(|text| {
+        parse_timeline(&text).unwrap_or_else(|error| panic!("{FAULTS_VAR} is invalid: {error}"))
+    });
     for seed in seeds {
         if let Some(failed) = run(seed, faults.clone(), Verbosity::Normal, &test) {
             eprintln!("seed {seed} failed; rerunning it to diagnose the failure");
-            let rerun = |other: Option<String>| {
+            let rerun = |other: Option<Vec<TimelineEntry>>| {
                 run(
                     seed,
                     other.or_else(|| faults.clone()),
@@ -118,10 +121,13 @@ fn parse_seeds(text: &str) -> Option<RangeInclusive<u64>> {
 /// Reruns and shrinks a failed run, writes its report and returns the failure message.
 ///
 /// `rerun` runs the same seed again, optionally with different faults.
-fn explain(mut failed: FailedRun, rerun: impl Fn(Option<String>) -> Option<FailedRun>) -> String {
+fn explain(
+    mut failed: FailedRun,
+    rerun: impl Fn(Option<Vec<TimelineEntry>>) -> Option<FailedRun>,
+) -> String {
     let difference = failed.difference(rerun(None).as_ref());
     let drawn = failed.chaos_faults().map_or(0, |faults| faults.len());
-    failed = shrink(failed, |faults| rerun(Some(fault_list(faults))));
+    failed = shrink(failed, |faults| rerun(Some(faults.to_vec())));
 
     let test = thread::current().name().unwrap_or_default().to_owned();
     let seed = failed.transcript.seed();
@@ -140,7 +146,10 @@ fn explain(mut failed: FailedRun, rerun: impl Fn(Option<String>) -> Option<Faile
 }
 
 /// Removes faults until no more can be removed without changing how the run fails.
-fn shrink(mut failed: FailedRun, rerun: impl Fn(&[String]) -> Option<FailedRun>) -> FailedRun {
+fn shrink(
+    mut failed: FailedRun,
+    rerun: impl Fn(&[TimelineEntry]) -> Option<FailedRun>,
+) -> FailedRun {
     let kind = failed.failure.kind();
     let mut faults = failed.chaos_faults().unwrap_or_default();
     loop {
@@ -171,7 +180,7 @@ enum Verbosity {
 /// `faults` overrides a chaos test's faults, and `is_quiet` suppresses panic messages and logs.
 fn run(
     seed: u64,
-    faults: Option<String>,
+    faults: Option<Vec<TimelineEntry>>,
     verbosity: Verbosity,
     test: &impl AsyncFn(Testbed) -> Result<(), TestError>,
 ) -> Option<FailedRun> {

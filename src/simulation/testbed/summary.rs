@@ -5,10 +5,10 @@ use std::path::PathBuf;
 use std::time::Duration;
 use std::{env, fs, io};
 
-use super::chaos::fault_lines;
+use super::chaos::planned_faults;
 use super::failure::Failure;
 use crate::report::{HtmlReportMeta, page};
-use crate::scenario::{RunPlan, ScenarioFailure};
+use crate::scenario::{RunPlan, ScenarioFailure, TimelineEntry};
 use crate::transcript::{Transcript, TranscriptEntry};
 
 /// The maximum number of faults and node events in a failure message.
@@ -31,9 +31,8 @@ pub(super) struct FailedRun {
 }
 
 impl FailedRun {
-    /// Returns the chaos test's faults, one per line.
-    pub(super) fn chaos_faults(&self) -> Option<Vec<String>> {
-        self.chaos_plan.as_ref().map(fault_lines)
+    pub(super) fn chaos_faults(&self) -> Option<Vec<TimelineEntry>> {
+        self.chaos_plan.as_ref().map(planned_faults)
     }
 
     /// Describes the failure, along with the faults, views and most recent log lines. `drawn` is
@@ -55,7 +54,10 @@ impl FailedRun {
         match self.chaos_faults() {
             Some(faults) if faults.is_empty() => section("faults", &["none required".to_owned()]),
             Some(faults) => {
-                let lines: Vec<_> = faults.iter().map(|fault| format!("- {fault}")).collect();
+                let lines: Vec<_> = faults
+                    .iter()
+                    .map(|fault| format!("- {}", fault.to_line()))
+                    .collect();
                 section(&format!("{} of {drawn} faults", lines.len()), &lines);
             }
             None => {

@@ -18,7 +18,7 @@ use phalanx_gossip::member::Role;
 /// A set of nodes: `n3`, `n2..n5`, `all`, `group:NAME`, `zone:NAME` or a list of sets. `random:2`,
 /// `random:25%`, `minority` and `majority` are drawn from the seed, `rest` selects the remaining
 /// nodes in a partition, and the prefix `not:` inverts a set.
-#[derive(Clone, Debug, Deserialize, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(try_from = "SelectorText", into = "SelectorText")]
 pub struct NodeSelector(#[cfg_attr(test, schemars(with = "SelectorText"))] Vec<SelectorTerm>);
