@@ -107,11 +107,13 @@ impl<Arrival> NetworkFabric<Arrival> {
         let id = RuleId(self.next_rule_id);
         self.next_rule_id += 1;
         let text = rule.describe(&|node| transcript.name_of(node)).into();
-        let nodes = rule.nodes().into();
         transcript.push(TranscriptEntry::Fault {
             at: now,
             fault: id,
-            phase: FaultPhase::Begins { nodes, text },
+            phase: FaultPhase::Begins {
+                rule: Box::new(rule.clone()),
+                text,
+            },
         });
         let rule = ActiveFaultRule {
             rule,

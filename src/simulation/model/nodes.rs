@@ -141,6 +141,27 @@ impl LinkSet {
     }
 }
 
+/// Splits nodes into sorted groups that can reach each other, directly or indirectly. A link only
+/// counts if neither direction is cut.
+pub(crate) fn components(
+    mut nodes: Vec<NodeId>,
+    is_cut: impl Fn(NodeId, NodeId) -> bool,
+) -> Vec<Vec<NodeId>> {
+    let mut components = Vec::new();
+    while let Some(first) = nodes.pop() {
+        let mut component = vec![first];
+        let mut next = 0;
+        while let Some(node) = component.get(next).copied() {
+            let is_linked = |other: &mut NodeId| !is_cut(node, *other) && !is_cut(*other, node);
+            component.extend(nodes.extract_if(.., is_linked));
+            next += 1;
+        }
+        component.sort_unstable();
+        components.push(component);
+    }
+    components
+}
+
 /// Looks up a node's name.
 pub(crate) type NodeNameFn<'n> = &'n dyn Fn(NodeId) -> &'n str;
 

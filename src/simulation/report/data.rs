@@ -93,12 +93,12 @@ fn fault_spans(transcript: &Transcript, meta: &HtmlReportMeta<'_>) -> Vec<Value>
         };
         let at = transcript.elapsed(*at);
         match phase {
-            FaultPhase::Begins { nodes, text } => spans.push(FaultSpan {
+            FaultPhase::Begins { rule, text } => spans.push(FaultSpan {
                 row: text.to_string(),
                 text: text.to_string(),
                 from: at,
                 to: None,
-                nodes: nodes.to_vec(),
+                nodes: rule.nodes(),
             }),
             FaultPhase::Ends => spans[fault.0].to = Some(at),
         }

@@ -2,10 +2,13 @@
 //!
 //! Nothing survives a restart, so a node's view starts out empty each time it comes up.
 
+use std::collections::BTreeMap;
 use std::iter::zip;
 
 use super::micros;
-use crate::transcript::{ProcessState, Transcript, TranscriptEntry};
+use crate::model::fault_rule::{FaultRule, RuleId};
+use crate::model::nodes::{NodeId, components};
+use crate::transcript::{FaultPhase, ProcessState, Transcript, TranscriptEntry};
 use phalanx_gossip::member::MemberState;
 
 /// The maximum number of samples in the convergence curve.
@@ -30,7 +33,9 @@ pub(super) struct ChartSeries {
     /// How each node was seen, indexed by subject and then by observer. Empty for large clusters.
     pub(super) observers: Vec<Vec<TimeSeries<&'static str>>>,
     /// The fraction of records that are correct, across all running observers and all other nodes.
-    /// A record is correct if it shows a running node as alive or a stopped node as not live.
+    /// A record is correct if it shows a reachable node as alive, or a stopped or unreachable node
+    /// as not live. Any record of a paused node is correct, since a pause may or may not be long
+    /// enough to count as a failure.
     pub(super) convergence: TimeSeries<f64>,
 }
 
@@ -71,10 +76,16 @@ impl ChartSeries {
                     ..
                 } => {
                     push_if_changed(&mut series.activities[node.index()], at, *activity);
-                    views.set_up(node.index(), *activity != ProcessState::Down);
+                    views.set_activity(node.index(), *activity);
                     if *activity == ProcessState::Down {
                         push_if_changed(&mut series.quorums[node.index()], at, "");
                     }
+                }
+                TranscriptEntry::Fault { fault, phase, .. } => {
+                    match phase {
+                        FaultPhase::Begins { rule, .. } => views.rules.insert(*fault, rule),
+                        FaultPhase::Ends => views.rules.remove(fault),
+                    };
                 }
                 TranscriptEntry::Quorum { node, status, .. } => {
                     push_if_changed(&mut series.quorums[node.index()], at, status.as_str());
@@ -90,7 +101,7 @@ impl ChartSeries {
         series
     }
 
-    fn sample(&mut self, at: u64, views: &ViewCounts) {
+    fn sample(&mut self, at: u64, views: &ViewCounts<'_>) {
         for (lane, seen) in zip(&mut self.lanes, &views.seen) {
             push_if_changed(lane, at, *seen);
         }
@@ -112,25 +123,28 @@ fn push_if_changed<T: PartialEq>(timeline: &mut TimeSeries<T>, at: u64, value: T
 
 /// Tracks how each running node sees every other node.
 #[derive(Debug)]
-struct ViewCounts {
+struct ViewCounts<'t> {
     /// Indexed by observer, then by subject.
     states: Vec<Vec<Option<MemberState>>>,
-    is_up: Vec<bool>,
+    activities: Vec<ProcessState>,
+    /// The network faults in effect.
+    rules: BTreeMap<RuleId, &'t FaultRule>,
     /// For each subject, how many nodes see it in each state.
     seen: Vec<[usize; 4]>,
 }
 
-impl ViewCounts {
+impl ViewCounts<'_> {
     fn new(nodes: usize) -> Self {
         Self {
             states: vec![vec![None; nodes]; nodes],
-            is_up: vec![false; nodes],
+            activities: vec![ProcessState::Down; nodes],
+            rules: BTreeMap::new(),
             seen: vec![[0; 4]; nodes],
         }
     }
 
     fn set(&mut self, observer: usize, subject: usize, state: Option<MemberState>) {
-        if !self.is_up[observer] {
+        if self.activities[observer] == ProcessState::Down {
             return;
         }
         let before = std::mem::replace(&mut self.states[observer][subject], state);
@@ -142,29 +156,37 @@ impl ViewCounts {
         }
     }
 
-    /// Marks a node as up or down, clearing its view when it goes down.
-    fn set_up(&mut self, node: usize, is_up: bool) {
-        if !is_up {
-            for subject in 0..self.is_up.len() {
+    /// Updates a node's process state, clearing its view when it goes down.
+    fn set_activity(&mut self, node: usize, activity: ProcessState) {
+        if activity == ProcessState::Down {
+            for subject in 0..self.activities.len() {
                 self.set(node, subject, None);
             }
         }
-        self.is_up[node] = is_up;
+        self.activities[node] = activity;
     }
 
     fn correct_share(&self) -> f64 {
-        let up = self.is_up.iter().filter(|is_up| **is_up).count();
-        let correct = zip(&self.seen, &self.is_up).map(|(seen, is_up)| {
-            if *is_up {
-                seen[MemberState::Alive as usize]
-            } else {
-                up - seen[MemberState::Alive as usize] - seen[MemberState::Suspect as usize]
+        let nodes = || (0..).map(NodeId).take(self.activities.len());
+        let running = nodes().filter(|node| self.activities[node.index()] != ProcessState::Down);
+        let is_cut = |from, to| self.rules.values().any(|rule| rule.blocks_all(from, to));
+        let (mut correct, mut pairs) = (0, 0);
+        for component in components(running.collect(), is_cut) {
+            for subject in nodes() {
+                let is_reachable = component.binary_search(&subject).is_ok();
+                for observer in component.iter().filter(|node| **node != subject) {
+                    let state = self.states[observer.index()][subject.index()];
+                    let is_correct = match self.activities[subject.index()] {
+                        ProcessState::Paused => true,
+                        _ if is_reachable => state == Some(MemberState::Alive),
+                        _ => !state.is_some_and(MemberState::is_live),
+                    };
+                    correct += usize::from(is_correct);
+                    pairs += 1_usize;
+                }
             }
-        });
-        match up * self.is_up.len().saturating_sub(1) {
-            0 => 0.0,
-            pairs => correct.sum::<usize>() as f64 / pairs as f64,
         }
+        correct as f64 / pairs.max(1) as f64
     }
 }
 
@@ -173,7 +195,7 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
-    use crate::{FaultRule, Network, NetworkOptions};
+    use crate::{Network, NetworkOptions};
 
     fn value_at<T: Copy>(timeline: &TimeSeries<T>, secs: u64) -> T {
         let step = timeline
@@ -201,7 +223,8 @@ mod tests {
         let series = ChartSeries::new(network.transcript(), 95_000_000);
         for (secs, activity, seen, correct) in [
             (4, ProcessState::Up, [2, 0, 0, 0], 1.0),
-            (39, ProcessState::Up, [0, 0, 2, 0], 1.0 / 3.0),
+            (5, ProcessState::Up, [2, 0, 0, 0], 1.0 / 3.0),
+            (39, ProcessState::Up, [0, 0, 2, 0], 1.0),
             (59, ProcessState::Up, [2, 0, 0, 0], 1.0),
             (60, ProcessState::Down, [0, 2, 0, 0], 0.5),
             (89, ProcessState::Down, [0, 0, 2, 0], 1.0),

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use serde::Serialize;
 
-use crate::model::fault_rule::RuleId;
+use crate::model::fault_rule::{FaultRule, RuleId};
 use crate::model::nodes::NodeId;
 use crate::model::traffic::PacketKind;
 use crate::model::violation::InvariantViolation;
@@ -169,8 +169,8 @@ pub enum ProcessState {
 pub enum FaultPhase {
     /// The fault begins.
     Begins {
-        /// The affected nodes. An empty list means the whole network.
-        nodes: Box<[NodeId]>,
+        /// Which packets are affected, and how.
+        rule: Box<FaultRule>,
         /// A description of the fault.
         text: Box<str>,
     },

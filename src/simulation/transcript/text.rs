@@ -141,7 +141,7 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
-    use crate::model::fault_rule::RuleId;
+    use crate::model::fault_rule::{FaultRule, RuleId};
     use crate::model::nodes::NodeId;
     use crate::model::traffic::PacketKind;
     use crate::transcript::TranscriptDetail;
@@ -158,7 +158,7 @@ mod tests {
         let b = NodeId(1);
         let at = start + Duration::from_millis(12_345);
         let begins = FaultPhase::Begins {
-            nodes: Box::default(),
+            rule: Box::new(FaultRule::partition(&[&[a], &[b]])),
             text: "cut".into(),
         };
         let fault = |phase| TranscriptEntry::Fault {
