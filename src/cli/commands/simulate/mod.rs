@@ -26,7 +26,7 @@ pub(crate) struct SimulateArgs {
     /// Scenario files or directories.
     #[arg(required_unless_present = "schema", value_name = "FILE|DIR")]
     files: Vec<PathBuf>,
-    /// Seeds to run, like 1..5 or 7.
+    /// A range of seeds, like 1..20, or a single seed, like 7.
     #[arg(long, value_name = "A..B", default_value = "1")]
     seeds: SeedRange,
     /// Number of threads (default: one per CPU).

@@ -10,8 +10,8 @@ use std::time::Duration;
 
 use serde::Serialize;
 
-use super::SimulateArgs;
 use super::seed_sweep::{SeedRun, SeedRunResult, replay_command, run_in_simulator};
+use super::{SeedRange, SimulateArgs};
 use crate::term::exit::{CommandError, CommandResult, ExitStatus, fail_unless};
 use crate::term::output::{OutputFormat, print};
 use phalanx_node::wall_clock;
@@ -120,16 +120,14 @@ impl<'a> SeedSweepReporter<'a> {
         }
         if job.is_last {
             let (seeds, failed) = std::mem::take(&mut self.seeds);
-            let plural = if seeds == 1 { "" } else { "s" };
-            match (self.args.format, failed) {
-                (OutputFormat::Json, _) => {}
-                (OutputFormat::Human, 0) => {
-                    self.print(&format!("pass  {name}, {seeds} seed{plural}"))
-                }
-                (OutputFormat::Human, _) => {
-                    self.print(&format!("FAIL  {name}, {failed} of {seeds} seed{plural}"))
-                }
-            };
+            if self.args.format == OutputFormat::Human {
+                self.print(&match (seeds, failed) {
+                    (1, 0) => format!("pass  {name}, seed {seed}"),
+                    (1, _) => format!("FAIL  {name}, seed {seed}"),
+                    (_, 0) => format!("pass  {name}, {seeds} seeds"),
+                    _ => format!("FAIL  {name}, {failed} of {seeds} seeds"),
+                });
+            }
         }
     }
 
@@ -144,10 +142,14 @@ impl<'a> SeedSweepReporter<'a> {
         let scenarios = jobs.iter().filter(|job| job.is_last);
         let count = scenarios.clone().count();
         let large = scenarios.filter(|job| job.loaded.scenario.cost == ScenarioCost::Large);
-        let has_more_seeds = self.args.seeds.first < self.args.seeds.last;
+        let SeedRange { first, last } = self.args.seeds;
         let note = match large.count() {
-            large if large > 0 && has_more_seeds && !self.args.large => {
+            large if large > 0 && first < last && !self.args.large => {
                 format!("; {large} large scenarios ran with the first seed only (see --large)")
+            }
+            // A lone number is easily mistaken for a count.
+            _ if first == last && last > 1 => {
+                format!("; to run {last} seeds, use --seeds 1..{last}")
             }
             _ => String::new(),
         };

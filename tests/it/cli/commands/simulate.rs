@@ -156,6 +156,8 @@ fn failing_scenario_is_shrunk_and_replayable() {
     let smaller = "planted-seed-2-shrunk.yaml";
     let again = simulate(dir.path(), &[smaller, "--seeds", "2", "--no-shrink"]);
     assert_eq!(again.code, 1, "{}", again.stderr);
+    assert!(again.stdout.ends_with(", seed 2\n"), "{}", again.stdout);
+    assert!(again.stderr.contains("--seeds 1..2"), "{}", again.stderr);
     let text = fs::read_to_string(dir.path().join(smaller)).unwrap();
     assert!(
         !text.contains("pause") && text.contains("count: 2"),
@@ -203,7 +205,7 @@ fn large_scenarios_run_one_seed_by_default() {
     .unwrap();
     let run = simulate(dir.path(), &["planted.yaml", "--seeds", "4..9"]);
     assert_eq!(run.code, 0, "{}", run.stderr);
-    assert!(run.stdout.contains("planted, 1 seed"), "{}", run.stdout);
+    assert!(run.stdout.contains("planted, seed 4"), "{}", run.stdout);
     assert!(
         run.stderr
             .contains("1 large scenarios ran with the first seed only"),
