@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use super::timeline::ChartSeries;
 use super::{FaultSpan, HtmlReportMeta, micros};
 use crate::model::nodes::NodeId;
-use crate::model::violation::Invariant;
+use crate::scenario::FailedRule;
 use crate::transcript::{FaultPhase, PacketOutcome, Transcript, TranscriptEntry};
 
 /// The maximum number of lines in the report's event list. The report notes when any were omitted.
@@ -40,7 +40,7 @@ pub(super) fn data(transcript: &Transcript, meta: &HtmlReportMeta<'_>) -> Value 
         "length": micros(meta.duration),
         "end": end,
         "failure": meta.failure.map(|failure| json!({
-            "rule": failure.rule,
+            "rule": failure.rule.to_string(),
             "message": failure.message,
             "at": micros(failure.at),
             "node": failure.node.map(NodeId::index),
@@ -70,14 +70,14 @@ pub(super) fn data(transcript: &Transcript, meta: &HtmlReportMeta<'_>) -> Value 
 
 /// Lists each expectation and whether it failed, with a final line for the invariants.
 fn expectations(meta: &HtmlReportMeta<'_>) -> Vec<Value> {
-    let rule = meta.failure.map(|failure| failure.rule.as_str());
+    let rule = meta.failure.map(|failure| &failure.rule);
+    let failed = rule.and_then(FailedRule::expectation);
     let line = |text: &str, has_failed: bool| json!({ "text": text, "failed": has_failed });
     let stated = meta.expectations.iter();
-    let stated = stated.map(|it| line(&it.text, rule == Some(&it.rule)));
-    let is_invariant = |rule: &str| Invariant::ALL.iter().any(|it| it.to_string() == rule);
+    let stated = stated.map(|it| line(&it.text, failed == Some(it.id)));
     let invariants = line(
         "at all times: the protocol invariants hold",
-        rule.is_some_and(is_invariant),
+        matches!(rule, Some(FailedRule::Invariant(_))),
     );
     stated
         .chain(meta.checks_invariants.then_some(invariants))

@@ -14,7 +14,7 @@
 //! | `spec::describe` | human-readable descriptions of expectations |
 //! | `spec::validate`, `spec::settings` | whole-file validation and per-node settings |
 //! | `execution::plan`, `execution::expand`, `execution::action`, `execution::planned_fault` | resolving the timeline for a given seed |
-//! | `execution::run`, `execution::evaluate` | running a plan and checking expectations |
+//! | `execution::run`, `execution::evaluate`, `execution::false_deaths` | running a plan and checking expectations |
 //! | `execution::sim_runner` | driving the simulated network |
 //! | `execution::shrink` | finding a smaller scenario that fails the same way |
 
@@ -23,6 +23,8 @@ mod cost_tests;
 #[cfg(test)]
 mod docs_tests;
 mod execution;
+#[cfg(test)]
+mod expectation_tests;
 #[cfg(test)]
 mod mutation_tests;
 mod spec;
@@ -44,9 +46,10 @@ pub use spec::certificate::{CertificateChange, CertificateSpec};
 pub use spec::chaos::ChaosSpec;
 pub use spec::describe::ExpectationLine;
 pub use spec::expectations::{
-    AlwaysExpectation, EventPredicate, EventuallyExpectation, Expectations, ExpectedMetadata,
-    ExpectedQuorum, ExpectedRefusal, ExpectedState, ExpectedViews, FinallyExpectation,
-    ObservedState, SettleTime, StatePredicate, TimeLimit, TimeWindow, TrafficLimit,
+    AlwaysExpectation, EventPredicate, EventuallyExpectation, ExpectationId, Expectations,
+    ExpectedMetadata, ExpectedQuorum, ExpectedRefusal, ExpectedState, ExpectedViews,
+    FinallyExpectation, ObservedState, SettleTime, StatePredicate, TimeLimit, TimeWindow,
+    TrafficLimit,
 };
 pub use spec::fault::{
     ClockFault, CutSpec, FaultSpec, InjectSpec, LateStartSpec, LinkDirection, ReaddressSpec,
@@ -68,7 +71,7 @@ pub(crate) use execution::shrink::drop_ranges;
 pub(crate) use spec::chaos::FaultKind;
 pub(crate) use spec::chaos::FaultMix;
 
-use crate::NodeId;
+use crate::{Invariant, NodeId};
 use phalanx_config::ConfigError;
 use phalanx_config::source::read_text;
 use spec::selector::NodeTable;
@@ -143,8 +146,8 @@ impl ScenarioCase {
 /// A violated invariant or an unmet expectation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ScenarioFailure {
-    /// The name of the invariant or expectation. Runs that fail the same way report the same name.
-    pub rule: String,
+    /// The check that failed. Runs that fail the same way report the same rule.
+    pub rule: FailedRule,
     /// When the failure occurred, relative to the start of the run.
     pub at: Duration,
     /// The node where the failure was observed, if any.
@@ -166,6 +169,51 @@ impl fmt::Display for ScenarioFailure {
 }
 
 impl std::error::Error for ScenarioFailure {}
+
+/// The check that a run failed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum FailedRule {
+    /// A protocol invariant was violated.
+    Invariant(Invariant),
+    /// An expectation was not met.
+    Expectation(ExpectationId),
+    /// An expectation had no node or moment to apply to.
+    IdleExpectation(ExpectationId),
+    /// A timeline entry had no effect.
+    IdleEntry,
+    /// A [`Testbed`](crate::Testbed) test failed.
+    Test {
+        /// The source location, if the test panicked.
+        location: Option<String>,
+    },
+}
+
+impl FailedRule {
+    /// Returns `true` if the scenario itself is at fault, rather than the cluster.
+    #[must_use]
+    pub const fn is_scenario_mistake(&self) -> bool {
+        matches!(self, Self::IdleExpectation(_) | Self::IdleEntry)
+    }
+
+    pub(crate) const fn expectation(&self) -> Option<ExpectationId> {
+        match self {
+            Self::Expectation(id) | Self::IdleExpectation(id) => Some(*id),
+            _ => None,
+        }
+    }
+}
+
+impl fmt::Display for FailedRule {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Invariant(invariant) => invariant.fmt(f),
+            Self::Expectation(id) | Self::IdleExpectation(id) => id.fmt(f),
+            Self::IdleEntry => f.write_str("idle entry"),
+            Self::Test { location } => f.write_str(location.as_deref().unwrap_or("the test")),
+        }
+    }
+}
 
 impl Scenario {
     /// Serializes the scenario as YAML, omitting keys that have their default values.

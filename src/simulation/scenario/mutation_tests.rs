@@ -16,7 +16,7 @@ use std::time::Duration;
 use super::docs_tests::scenarios;
 use super::execution::action::FaultAction;
 use super::spec::certificate::CertificateSpec;
-use super::{DurationSpec, LoadedScenario, ScenarioCase, ScenarioCost, SimRunner, run};
+use super::{DurationSpec, FailedRule, LoadedScenario, ScenarioCase, ScenarioCost, SimRunner, run};
 use crate::tests::fault_injection::{
     FaultHook, claim_first_cluster_origin, disable_redial, drop_acks, drop_death_events,
     drop_gossip_updates, drop_metadata_requests, drop_ping_reqs, drop_tcp_probes,
@@ -418,7 +418,7 @@ fn mutation_error(loaded: &LoadedScenario, mutation: InjectedBug) -> Option<Stri
     let Some(detected) = detected else {
         return Some(format!("{name} passes in spite of its fault"));
     };
-    if !detected.rule.starts_with("expect.") {
+    if !matches!(detected.rule, FailedRule::Expectation(_)) {
         return Some(format!("{name} fails outside its expectations: {detected}"));
     }
     println!("{name}: {detected}");

@@ -53,8 +53,22 @@ fn scenario_needs_only_nodes_and_timeline() {
     assert_eq!(scenario.name, "halves");
     assert_eq!(scenario.duration.0, Duration::from_secs(85));
     assert_eq!(failure_of(text), None);
-    let failure = failure_of(&text.replace(", for: 20s", "")).unwrap();
-    assert_eq!(failure.rule, "expect.finally[0]", "the views stay wrong");
+}
+
+#[test]
+fn default_expectation_accepts_endless_partition() {
+    let text = "nodes: {count: 3}\ntimeline: [{at: 5s, partition: [n1..n2, n3]}]";
+    assert_eq!(failure_of(text), None);
+}
+
+#[test]
+fn default_expectation_points_out_endless_fault() {
+    let failure = failure_of("nodes: {count: 3}\ntimeline: [{at: 5s, pause: n3}]").unwrap();
+    assert_eq!(failure.rule.to_string(), "default expectation");
+    assert!(
+        failure.message.contains("timeline[0] never ends"),
+        "{failure}"
+    );
 }
 
 #[test]
@@ -67,6 +81,8 @@ fn scalar_in_place_of_mapping_gets_example() {
 fn default_duration_covers_faults_and_expectations() {
     for (keys, secs) in [
         ("", 60),
+        ("expect: {always: [{until: 2m, unchanged: n1}]}", 120),
+        ("expect: {always: [{from: 2m, unchanged: n1}]}", 180),
         ("timeline: [{every: 10s, times: 3, pause: n1, for: 1s}]", 91),
         (
             "expect: {eventually: [{within: 2m, of: 10s, views: truth}]}",
@@ -90,7 +106,7 @@ fn expectations_are_described_in_words() {
     let lines = scenario.describe_expectations();
     let lines: Vec<_> = lines
         .iter()
-        .map(|it| format!("{} {}", it.rule, it.text))
+        .map(|it| format!("{} {}", it.id, it.text))
         .collect();
     let expected = [
         "expect.always[0] from 2s after the start of “split” onwards: \
@@ -132,7 +148,7 @@ fn scenario_checks_liveness_after_last_fault() {
     ] {
         let mut runner = SimRunner::new(&case).with_fault_hooks(faults);
         let failure = run(&case, &mut runner).failure;
-        assert_eq!(failure.unwrap().rule, expected);
+        assert_eq!(failure.unwrap().rule.to_string(), expected);
     }
     assert_eq!(run(&case, &mut SimRunner::new(&case)).failure, None);
 }
@@ -271,6 +287,26 @@ const ERRORS: &[(&str, &str, &str)] = &[
         "chaos: {mean_gap: 0s, until: 40s}",
         "8: this entry expands to more than 100000 faults",
     ),
+    (
+        "n1..n2, rest",
+        "[1, 2], rest",
+        "8: expected a node set such as n3",
+    ),
+    (
+        "views: truth",
+        "running: not:all",
+        "11: the node set [not:all] is empty",
+    ),
+    (
+        "views: truth",
+        "stopped: []",
+        "11: the node set [] is empty",
+    ),
+    (
+        "expect:",
+        "expect:\n  finally: [{refused: {who: n1, code: Nope}}]",
+        "10: unknown name Nope",
+    ),
     ("n1..n2, rest", "n1..n9, rest", "8: n1..n9 does not match"),
     (
         "split.end",
@@ -369,7 +405,7 @@ fn scenario_fails_if_fault_or_expectation_has_no_effect() {
     ] {
         let text = HALVES.replace(SPLIT, wrong);
         let failure = failure_of(&text.replace(TRUTH, "within: 15s, running: n3"));
-        assert_eq!(failure.unwrap().rule, "idle entry", "{wrong}");
+        assert_eq!(failure.unwrap().rule, FailedRule::IdleEntry, "{wrong}");
     }
     for (list, wrong) in [
         ("eventually", "within: 15s, of: 70s, views: truth"),
@@ -379,7 +415,11 @@ fn scenario_fails_if_fault_or_expectation_has_no_effect() {
     ] {
         let text = HALVES.replace(TRUTH, wrong).replace("eventually", list);
         let failure = failure_of(&text).unwrap();
-        assert_eq!(failure.rule, format!("expect.{list}[0]"), "{failure}");
+        assert_eq!(
+            failure.rule.to_string(),
+            format!("expect.{list}[0]"),
+            "{failure}"
+        );
     }
 }
 
@@ -438,7 +478,7 @@ timeline:
   - {at: 30s, chaos: {mean_gap: 2s, until: 45s}}
 expect:
   always:
-    - {no_false_positives: n1}
+    - {no_false_positives: all}
     - {never: {who: n6, as: dead}}
   finally:
     - {after: 10s, seen: {who: n1, as: live}}
@@ -451,7 +491,7 @@ fn shrink_minimizes_failing_scenario() {
     let case = loaded.case(1);
     let run_once = |case: &ScenarioCase| run(case, &mut SimRunner::new(case));
     let failure = run_once(&case).failure.unwrap();
-    assert_eq!(failure.rule, "expect.always[1]");
+    assert_eq!(failure.rule.to_string(), "expect.always[1]");
 
     let shrunk = shrink(&case, &failure, &mut |case| Some(run_once(case))).unwrap();
     let scenario = &shrunk.loaded.scenario;
@@ -463,8 +503,11 @@ fn shrink_minimizes_failing_scenario() {
     let again = LoadedScenario::parse(&scenario.to_yaml(), &shrunk.loaded.file).unwrap();
     let failed = run_once(&again.case(1)).failure.unwrap();
     assert_eq!(
-        (failed.rule.as_str(), failed.message),
-        ("expect.always[0]", shrunk.failure.message)
+        (failed.rule, failed.message),
+        (
+            FailedRule::Expectation(ExpectationId::Always(0)),
+            shrunk.failure.message
+        )
     );
 }
 
@@ -474,7 +517,7 @@ fn shrink_minimizes_invariant_violation() {
     let case = parse(&text).unwrap().case(1);
     let failing = |case: &ScenarioCase| RunOutcome {
         failure: (case.scenario.timeline.len() == 1).then(|| ScenarioFailure {
-            rule: "versions_never_decrease".to_owned(),
+            rule: FailedRule::Invariant(Invariant::VersionsNeverDecrease),
             at: Duration::from_secs(7),
             node: None,
             message: "planted".to_owned(),
@@ -541,7 +584,7 @@ expect: {always: [{no_false_positives: n3}]}
     ];
     let runner = SimRunner::new(&case).with_fault_hooks(&hooks);
     let failure = run(&case, &mut runner.unchecked()).failure.unwrap();
-    assert_eq!(failure.rule, "expect.always[0]");
+    assert_eq!(failure.rule.to_string(), "expect.always[0]");
 }
 
 #[test]

@@ -8,7 +8,7 @@ use std::{env, fs, io};
 use super::chaos::planned_faults;
 use super::failure::Failure;
 use crate::report::{HtmlReportMeta, page};
-use crate::scenario::{RunPlan, ScenarioFailure, TimelineEntry};
+use crate::scenario::{FailedRule, RunPlan, ScenarioFailure, TimelineEntry};
 use crate::transcript::{Transcript, TranscriptEntry};
 
 /// The maximum number of faults and node events in a failure message.
@@ -127,9 +127,9 @@ impl FailedRun {
     /// Writes the HTML report to the test's build directory and returns its path.
     pub(super) fn write_report(&self, test: &str, replay_command: &str) -> io::Result<PathBuf> {
         let seed = self.transcript.seed();
-        let rule = self.failure.location.as_deref().unwrap_or("the test");
+        let location = self.failure.location.clone();
         let failure = ScenarioFailure {
-            rule: rule.to_owned(),
+            rule: FailedRule::Test { location },
             at: self.at,
             node: self.failure.node,
             message: self.failure.message.clone(),

@@ -49,7 +49,7 @@ struct JsonRunRecord<'a> {
     result: &'static str,
     trace_hash: String,
     #[serde(skip_serializing_if = "Option::is_none")]
-    rule: Option<&'a str>,
+    rule: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     after_ms: Option<u128>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -82,7 +82,7 @@ impl<'a> SeedSweepReporter<'a> {
         if let Some(failure) = failure {
             eprintln!("error: {name}: {failure}");
             eprintln!("  to reproduce: {}", replay_command(&job.loaded.file, seed));
-            if self.seeds.1 == 1 && !self.args.no_shrink {
+            if self.seeds.1 == 1 && !self.args.no_shrink && !failure.rule.is_scenario_mistake() {
                 write_shrunk(&job.loaded, failure, &self.args.shrink);
             }
         }
@@ -109,7 +109,7 @@ impl<'a> SeedSweepReporter<'a> {
                     (None, None) => "pass",
                 },
                 trace_hash: format!("{hash:016x}"),
-                rule: failure.as_ref().map(|failure| failure.rule.as_str()),
+                rule: failure.as_ref().map(|failure| failure.rule.to_string()),
                 after_ms: failure.as_ref().map(|failure| failure.at.as_millis()),
                 what: failure.as_ref().map(ToString::to_string),
                 timeline: &result.impacts,

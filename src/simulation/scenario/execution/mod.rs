@@ -4,6 +4,7 @@
 pub(super) mod action;
 pub(super) mod evaluate;
 mod expand;
+mod false_deaths;
 pub(super) mod plan;
 pub(super) mod planned_fault;
 pub(super) mod run;

@@ -125,9 +125,20 @@ impl RunPlan {
                 .map_or(Duration::ZERO, |of| plan.time_of(of));
             of.checked_add(it.when.within.0)
         });
+        let window_ends =
+            expect
+                .always
+                .iter()
+                .filter_map(|it| match (&it.when.from, &it.when.until) {
+                    (_, Some(until)) => {
+                        Some(plan.time_of(until)).filter(|end| *end < Duration::MAX)
+                    }
+                    (from, None) => plan.time_of(from.as_ref()?).checked_add(RECOVERY_TIME),
+                });
         settle_times
             .map(|after| last_change + after.0)
             .chain(deadlines)
+            .chain(window_ends)
             .fold(last_change + RECOVERY_TIME, Duration::max)
     }
 

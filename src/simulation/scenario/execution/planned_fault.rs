@@ -19,6 +19,8 @@ pub(crate) struct PlannedFault {
     /// When it ends, or `None` if it never does.
     pub(crate) to: Option<Duration>,
     scope: Scope,
+    /// Whether the fault keeps running processes from responding in time.
+    stalls: bool,
 }
 
 #[derive(Clone, Debug)]
@@ -68,6 +70,7 @@ impl PlannedFault {
             from: span.from,
             to: span.to,
             scope,
+            stalls: matches!(spec, FaultSpec::Pause(_) | FaultSpec::Slow(_)),
         })
     }
 
@@ -102,6 +105,15 @@ impl PlannedFault {
                 .any(|rule| rule.blocks_all(one, other) || rule.blocks_all(other, one)),
             Scope::Stopped(_) => self.affects(one, other),
             Scope::Disturbed(_) => false,
+        }
+    }
+
+    /// Returns whether the fault can make two running nodes look dead to each other, however good
+    /// the failure detector is.
+    pub(super) fn silences(&self, one: NodeId, other: NodeId) -> bool {
+        match self.scope {
+            Scope::Links(_) => self.separates(one, other),
+            Scope::Stopped(_) | Scope::Disturbed(_) => self.stalls && self.affects(one, other),
         }
     }
 

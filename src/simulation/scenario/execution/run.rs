@@ -6,8 +6,8 @@ use super::evaluate::{ExpectationEvaluator, RunOutcome};
 use super::sim_runner::SimRunner;
 use crate::scenario::{ScenarioCase, ScenarioFailure};
 
-/// Returns how often expectations are checked, in virtual time. This interval also limits the
-/// precision of `within`.
+/// Returns how often the cluster's state is sampled, in virtual time. It is also sampled at every
+/// step, deadline and window boundary.
 ///
 /// Checking is quadratic in the number of nodes, so large clusters are checked less often.
 const fn check_interval(nodes: usize) -> Duration {
@@ -35,7 +35,6 @@ fn execute_plan(
     let mut steps = case.plan.steps.iter().peekable();
     loop {
         while let Some(step) = steps.next_if(|step| step.at <= now) {
-            evaluator.before_step(step);
             let before = runner.trace_hash();
             runner.apply(&step.action, &case.plan);
             evaluator.after_step(step, runner.trace_hash() != before);
@@ -50,7 +49,10 @@ fn execute_plan(
         let next_step = steps.peek().map_or(Duration::MAX, |step| step.at);
         now = (now + check_interval(case.nodes_len()))
             .min(next_step)
+            .min(evaluator.next_boundary(now))
             .min(duration);
         runner.run_to(now)?;
+        // Judge these events now, before the next step can stop the nodes involved.
+        evaluator.check_events(runner)?;
     }
 }

@@ -8,13 +8,15 @@ use std::ops::Range;
 use std::time::Duration;
 
 use crate::model::rng::SimRng;
-use crate::scenario::spec::expectations::Expectations;
+use crate::scenario::spec::expectations::{ExpectationId, Expectations};
 use crate::scenario::spec::fault::FaultSpec;
 use crate::scenario::spec::scenario::NetworkSpec;
 use crate::scenario::spec::selector::NodeSelector;
 use crate::scenario::spec::timeline::TimeRef;
 use crate::scenario::spec::units::DurationSpec;
-use crate::scenario::{LoadedScenario, RunOutcome, Scenario, ScenarioCase, ScenarioFailure};
+use crate::scenario::{
+    FailedRule, LoadedScenario, RunOutcome, Scenario, ScenarioCase, ScenarioFailure,
+};
 
 /// The result of shrinking a scenario.
 #[derive(Clone, Debug)]
@@ -33,17 +35,21 @@ const RUNS_MAX: usize = 400;
 /// Searches for a smaller scenario that fails the same way.
 ///
 /// `run` is called to run each candidate from the start, and can return `None` to stop the search
-/// early. `shrink` itself returns `None` if the original failure can't be reproduced.
+/// early. `shrink` itself returns `None` if the original failure can't be reproduced, or if it
+/// is a [mistake in the scenario](FailedRule::is_scenario_mistake).
 pub fn shrink(
     case: &ScenarioCase,
     failure: &ScenarioFailure,
     run: &mut dyn FnMut(&ScenarioCase) -> Option<RunOutcome>,
 ) -> Option<ShrinkResult> {
     let ScenarioFailure { rule, seed, .. } = failure;
+    if rule.is_scenario_mistake() {
+        return None;
+    }
     let name = &case.scenario.name;
     let mut start = resolve_randomness(case);
     start.name = format!("{name}-seed-{seed}-shrunk");
-    start.about = format!("Minimal version of {name} that still violates {rule}.");
+    start.about = format!("Minimal version of {name} that still fails ({rule}).");
     let mut search = ScenarioShrinker {
         seed: *seed,
         rule: keep_failed_expectation(&mut start.expect, rule),
@@ -137,31 +143,37 @@ fn resolve_randomness(case: &ScenarioCase) -> Scenario {
     scenario
 }
 
-/// Removes every expectation except the one that failed, and returns the remaining expectation's
-/// new name.
-fn keep_failed_expectation(expect: &mut Expectations, rule: &str) -> String {
-    let index = |list: &str| {
-        let rest = rule.strip_prefix(&format!("expect.{list}["))?;
-        rest.strip_suffix(']')?.parse().ok()
+/// Removes every expectation except the one that failed, and returns the rule that the same failure
+/// will be reported under afterwards.
+fn keep_failed_expectation(expect: &mut Expectations, rule: &FailedRule) -> FailedRule {
+    let mut all = std::mem::take(expect);
+    let FailedRule::Expectation(id) = *rule else {
+        expect.only_invariants = true;
+        return rule.clone();
     };
-    retain(&mut expect.always, index("always"));
-    retain(&mut expect.eventually, index("eventually"));
-    retain(&mut expect.finally, index("finally"));
-    expect.only_invariants = !rule.starts_with("expect.");
-    match rule.split_once('[') {
-        Some((list, _)) if !expect.only_invariants => format!("{list}[0]"),
-        _ => rule.to_owned(),
-    }
-}
-
-fn retain<T>(list: &mut Vec<T>, index: Option<usize>) {
-    let mut position = 0..;
-    list.retain(|_| position.next() == index);
+    FailedRule::Expectation(match id {
+        ExpectationId::Always(index) => {
+            expect.always.push(all.always.remove(index));
+            ExpectationId::Always(0)
+        }
+        ExpectationId::Eventually(index) => {
+            expect.eventually.push(all.eventually.remove(index));
+            ExpectationId::Eventually(0)
+        }
+        ExpectationId::Finally(index) => {
+            expect.finally.push(all.finally.remove(index));
+            ExpectationId::Finally(0)
+        }
+        ExpectationId::Default => {
+            expect.finally = all.finally;
+            ExpectationId::Finally(0)
+        }
+    })
 }
 
 struct ScenarioShrinker<'r> {
     seed: u64,
-    rule: String,
+    rule: FailedRule,
     run: &'r mut dyn FnMut(&ScenarioCase) -> Option<RunOutcome>,
     runs: usize,
     is_cancelled: bool,

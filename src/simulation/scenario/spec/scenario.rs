@@ -42,7 +42,7 @@ pub struct Scenario {
     /// The faults to inject.
     #[serde(default)]
     pub timeline: Vec<TimelineEntry>,
-    /// Conditions to check (default: `views: truth` at the end of the run).
+    /// Conditions to check (default: `views: components` at the end of the run).
     #[serde(default = "Expectations::right_views_in_the_end")]
     pub expect: Expectations,
 }

@@ -26,7 +26,10 @@ pub struct NodeSelector(#[cfg_attr(test, schemars(with = "SelectorText"))] Vec<S
 /// A string or a list of strings.
 #[derive(Debug, Deserialize, Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
-#[serde(untagged, expecting = "expected a node set or a list of node sets")]
+#[serde(
+    untagged,
+    expecting = "expected a node set such as n3, n1..n3 or [n1, n4]"
+)]
 enum SelectorText {
     One(String),
     Several(Vec<String>),

@@ -11,6 +11,7 @@ use super::scenario::Scenario;
 use super::selector::NodeTable;
 use super::settings::ConfigOverrides;
 use super::timeline::{TimeRef, TimelineEntry};
+use crate::model::rng::SimRng;
 use crate::scenario::suggest;
 use phalanx_gossip::member::Metadata;
 use phalanx_gossip::wire::refusal::RefusalCode;
@@ -63,17 +64,19 @@ pub(crate) fn check(
             inserted.map_err(|error| (entry.line, error.to_string()))?;
         }
     }
-    for one in &scenario.expect.eventually {
-        let StatePredicate::Refused(refused) = &one.what else {
+    let eventually = scenario.expect.eventually.iter();
+    let finally = scenario.expect.finally.iter().map(|it| (it.line, &it.what));
+    for (line, predicate) in eventually.map(|it| (it.line, &it.what)).chain(finally) {
+        let StatePredicate::Refused(refused) = predicate else {
             continue;
         };
         let codes: Vec<_> = RefusalCode::ALL.iter().map(|code| code.as_str()).collect();
-        require_known(&refused.code, &codes).map_err(|message| (one.line, message))?;
+        require_known(&refused.code, &codes).map_err(|message| (line, message))?;
     }
     Ok(node_table)
 }
 
-/// Checks that selectors only refer to nodes that exist.
+/// Checks that selectors only refer to nodes that exist, and that expectations select at least one.
 fn check_selectors(
     scenario: &Scenario,
     node_table: &NodeTable,
@@ -114,6 +117,14 @@ fn check_selectors(
         node_table
             .validate(set)
             .map_err(|message| (line, message))?;
+    }
+    // The seed decides which nodes a selector picks, but not whether it picks any.
+    let rng = &mut SimRng::new(1, "validation");
+    for (line, set) in expect.selectors_mut() {
+        if node_table.select(set, rng).is_empty() {
+            let message = format!("the node set [{set}] is empty, so there is nothing to check");
+            return Err((line, message));
+        }
     }
     Ok(())
 }
