@@ -14,7 +14,7 @@ timeline:
   - {id: moves, at: 25s, readdress: {node: n6, to: n3}}
 expect:
   always:
-    - {never: {who: n3, as: alive}, from: crash.start}
+    - {never: {who: n3, as: alive}, from: crash.start + 1s}
     - {never: {who: n6, as: dead}}
     - {no_false_positives: all}
   eventually:

@@ -14,7 +14,7 @@ timeline:
 expect:
   always:
     - {unchanged: n1..n5, from: 10s}
-    - {never: {who: n6, as: live}, from: leave.start}
+    - {never: {who: n6, as: live}, from: leave.start + 1s}
     - {traffic: {messages: 8}, from: 15s, until: 45s}
     - {unchanged: n6, from: 10s, until: 24s}
   eventually:

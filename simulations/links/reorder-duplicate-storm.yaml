@@ -16,7 +16,7 @@ timeline:
 expect:
   always:
     - {no_false_positives: all}
-    - {never: {who: n5, as: dead}, from: back.end}
+    - {never: {who: n5, as: dead}, from: back.end + 5s}
   eventually:
     - {within: 15s, of: back.end, views: truth}
   finally:

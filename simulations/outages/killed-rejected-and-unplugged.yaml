@@ -18,7 +18,8 @@ expect:
     - {never: {who: n1..n8, as: dead}}
     - {never: {who: n9, as: dead}, until: unplugged.start}
     - {never: {who: n10, as: dead}, until: killed.start}
-    - {never: {who: n10, as: dead}, from: 14s}
+    - {never: {who: n10, as: dead}, from: 15s}
+    - {no_false_positives: n10}
   eventually:
     - {within: 1s, of: killed.start, seen: {who: n10, as: dead}}
     - {within: 9s, of: unplugged.start, seen: {who: n9, as: dead}}

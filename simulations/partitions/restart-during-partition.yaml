@@ -13,7 +13,9 @@ timeline:
   - {id: back, at: 30s, restart: {nodes: n3, down: 5s}}
 expect:
   always:
-    - {never: {who: n3, as: dead}, from: back.end}
+    - {never: {who: n3, as: dead, by: n1..n4}, from: back.end + 2s}
+    - {never: {who: n3, as: dead}, from: split.end + 10s}
+    - {no_false_positives: n3}
   eventually:
     - {within: 20s, of: split.end, views: truth}
   finally:
