@@ -1,12 +1,16 @@
-//! Issues and renews the members' certificates.
+//! Issues, renews and revokes the members' certificates.
 
 use std::collections::BTreeMap;
+use std::io::Write as _;
+use std::path::PathBuf;
 use std::time::Duration;
+
+use tempfile::NamedTempFile;
 
 use super::name;
 use super::setup::{Security, Setup};
 use crate::{CertValidity, CertificateAuthority, NodeCertificate, NodeId, Transcript};
-use phalanx_trust::{InlinePem, SystemRoots, TlsConfig};
+use phalanx_trust::{CertificateInfo, InlinePem, SystemRoots, TlsConfig, certificates_from_pem};
 
 /// Every renewal uses a new key. Members that share a certificate pick up each renewal at different
 /// times, like pods mounting the same Kubernetes Secret.
@@ -17,6 +21,11 @@ pub(super) struct Certificates {
     /// The groups of members that share a certificate, and each group's newest certificate.
     shared: Vec<(Vec<NodeId>, NodeCertificate)>,
     files: BTreeMap<NodeId, NodeCertificate>,
+    /// The member that will be revoked. It never shares a certificate.
+    revoked_member: Option<NodeId>,
+    /// The hash of every key issued to that member.
+    revoked_keys: Vec<String>,
+    revocation_list: Option<NamedTempFile>,
 }
 
 impl Certificates {
@@ -29,10 +38,16 @@ impl Certificates {
             has_identity_rule: setup.has_identity_rule,
             shared: Vec::new(),
             files: BTreeMap::new(),
+            revoked_member: setup.revoked_member(),
+            revoked_keys: Vec::new(),
+            revocation_list: None,
         };
         if let Security::SharedCertificates(groups) = setup.security {
             for group in 0..groups {
-                let members: Vec<_> = setup.nodes().filter(|it| it.0 % groups == group).collect();
+                let members: Vec<_> = setup
+                    .nodes()
+                    .filter(|it| it.0 % groups == group && Some(*it) != setup.revoked_member())
+                    .collect();
                 let certificate = certificates.issue("all", &members);
                 certificates.shared.push((members, certificate));
             }
@@ -49,7 +64,12 @@ impl Certificates {
         self.authority.issue(subject, self.validity, &names)
     }
 
+    /// Gives a member a new certificate, unless it has been revoked.
     pub(super) fn renew(&mut self, node: NodeId) {
+        let is_target = self.revoked_member == Some(node);
+        if is_target && self.revocation_list.is_some() {
+            return;
+        }
         let renewed = match self.shared.iter().position(|it| it.0.contains(&node)) {
             None => self.issue(&name(node), &[node]),
             Some(group) => {
@@ -60,7 +80,22 @@ impl Certificates {
                 self.shared[group].1.clone()
             }
         };
+        if is_target {
+            let chain = certificates_from_pem(renewed.chain.as_bytes()).unwrap();
+            let leaf = CertificateInfo::of(&chain[0]).unwrap();
+            self.revoked_keys.push(leaf.key_sha256.to_string());
+        }
         self.files.insert(node, renewed);
+    }
+
+    /// Returns the path to the revocation list, writing it on first use.
+    pub(super) fn revocation_list(&mut self) -> PathBuf {
+        let file = self.revocation_list.get_or_insert_with(|| {
+            let mut file = NamedTempFile::new().unwrap();
+            writeln!(file, "{}", self.revoked_keys.join("\n")).unwrap();
+            file
+        });
+        file.path().to_owned()
     }
 
     pub(super) fn tls_config(&self, node: NodeId) -> TlsConfig {

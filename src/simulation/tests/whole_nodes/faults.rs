@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-use super::history::Life;
+use super::history::{Life, NEVER};
 use super::initial_cut::InitialCut;
 use super::setup::Setup;
 use crate::scenario::{FaultAction, PlanStep};
@@ -40,6 +40,8 @@ pub(super) struct Faults {
     blackholes: Vec<(Window, NodeId)>,
     /// Periods during which a member may have no reachable address.
     outages: Vec<(Window, NodeId)>,
+    /// The revoked member, from the moment the first node receives the list.
+    revoked: Option<(Window, NodeId)>,
     /// The periods in which one member may refuse another's new key.
     pub(super) key_conflicts: Vec<(Window, [NodeId; 2])>,
 }
@@ -58,6 +60,10 @@ impl Faults {
             firewall: setup.lasting.firewall_rule(),
             warm_ups: setup.lasting.warm_ups(setup.members, lives),
             outages: setup.addresses.outages(lives),
+            revoked: setup
+                .revocation
+                .as_ref()
+                .map(|it| (*it.rollout().start()..=NEVER, it.member)),
             ..Self::default()
         };
         let (mut rules, mut pauses) = (BTreeMap::new(), BTreeMap::new());
@@ -98,6 +104,7 @@ impl Faults {
         let of_members = self
             .pauses
             .iter()
+            .chain(&self.revoked)
             .chain(&self.blackholes)
             .chain(&self.outages);
         let of_members = of_members.filter(|(_, node)| [one, other].contains(node));

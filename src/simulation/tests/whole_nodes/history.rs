@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use super::faults::{Window, covers, overlaps};
 use super::name;
+use super::revocation::Breach;
 use super::setup::Activity;
 use crate::NodeId;
 use phalanx_gossip::member::Generation;
@@ -118,6 +119,8 @@ pub(super) struct Life {
     pub(super) bursts: Vec<(Window, NodeId)>,
     /// The lifetime and recipient of each stream that the node opened.
     pub(super) streams: Vec<(Window, NodeId)>,
+    /// When each kind of breach was first seen, or `None` if the node never revoked anyone.
+    pub(super) breaches: Option<BTreeMap<Breach, Duration>>,
 }
 
 /// A call to `Node::leave`.
@@ -190,6 +193,7 @@ impl Life {
             metadata_seen: BTreeMap::new(),
             bursts: Vec::new(),
             streams: Vec::new(),
+            breaches: None,
         }
     }
 

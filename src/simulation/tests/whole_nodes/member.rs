@@ -48,6 +48,7 @@ const LONG_TIMEOUT: Duration = secs(8);
 const LAST_OPERATIONS_MAX: usize = 8;
 /// How many messages a subject handles concurrently. Kept low so that slow messages queue up.
 const HANDLERS_MAX: NonZeroUsize = NonZeroUsize::new(4).expect("4 is not 0");
+const JOIN_TOKEN: &str = "6f1c9a4be07d3582c4a1f9e6b83d507a";
 
 /// A member's process.
 pub(super) struct Program {
@@ -99,6 +100,8 @@ pub(super) struct Member {
     pub(super) node: Node,
     /// This node's index in the history's `lives`.
     pub(super) life: usize,
+    /// When the node's initial settings were read.
+    pub(super) configured_at: Duration,
     random: Arc<Mutex<SimRng>>,
 }
 
@@ -114,7 +117,11 @@ impl Drop for EndGuard<'_> {
 
 // Lifecycle.
 impl Member {
-    async fn start(cluster: Arc<Cluster>, id: NodeId, builder: NodeBuilder) -> TestResult<Self> {
+    async fn start(
+        cluster: Arc<Cluster>,
+        id: NodeId,
+        mut builder: NodeBuilder,
+    ) -> TestResult<Self> {
         let setup = &cluster.setup;
         // Give each node its own generator, so that removing a fault while shrinking barely affects
         // the other nodes' work.
@@ -128,16 +135,18 @@ impl Member {
         if is_restart && setup.restarts_with_new_key {
             cluster.certificates.lock().renew(id);
         }
-        let builder = if setup.with_initial_metadata.contains(&id) {
-            builder.metadata("key-0", "initial")
-        } else {
-            builder
-        };
+        if setup.with_initial_metadata.contains(&id) {
+            builder = builder.metadata("key-0", "initial");
+        }
+        if setup.has_join_token {
+            builder = builder.token(JOIN_TOKEN);
+        }
+        let configured_at = cluster.network.elapsed();
         let mut config = builder
             .voters(setup.voters().map(name))
             .transport(setup.transport)
             .udp(setup.has_udp)
-            .tls(cluster.certificates.lock().tls_config(id))
+            .tls(cluster.tls_config(id))
             .config()?;
         config
             .tls
@@ -152,6 +161,7 @@ impl Member {
             .iter()
             .map(|it| it.parse())
             .collect::<Result<_, _>>()?;
+        config.join_retry_refused = setup.revoked_member() == Some(id);
         config.messaging.handlers_max = HANDLERS_MAX;
         let is_next_release = setup.has_two_releases && random.below(2) == 0;
         let choose_release = |node: &Node| {
@@ -173,6 +183,7 @@ impl Member {
             id,
             node,
             life,
+            configured_at,
             random: Arc::new(random.into()),
         };
         recovery::serve(&member.node.messenger());
@@ -191,6 +202,7 @@ impl Member {
                 self.record_quorum(),
                 self.start_operations(),
                 self.change_metadata_fast(),
+                self.follow_revocation(),
             )
         };
         tokio::select! {
@@ -254,7 +266,7 @@ impl Member {
         tracing::info!("renews its certificate");
         let id = name(self.id);
         self.cluster.certificates.lock().renew(self.id);
-        let renewed = self.cluster.certificates.lock().tls_config(self.id);
+        let renewed = self.cluster.tls_config(self.id);
         match self.node.reload_tls_with(renewed).await {
             Ok(outcome) if outcome.is_renewed => self.cluster.count(Work::Renewal),
             // The node will present the certificate later, once members have verified it.

@@ -8,13 +8,14 @@
 //! | `setup` | picks a seed's cluster, workload and fault kinds |
 //! | `member` | the program that runs each node, performs chores and leaves |
 //! | `workload` | sends messages, opens streams and changes metadata |
-//! | `certificates` | issues and renews certificates |
+//! | `certificates` | issues, renews and revokes certificates |
 //! | `payload` | payloads that the reader can verify |
 //! | `history` | records what the members did and saw |
 //! | `addresses` | address and DNS faults |
 //! | `initial_cut` | a link that is broken from the start |
 //! | `lasting` | hosts that never return, and firewalls that block UDP |
 //! | `network_outage` | a short outage of the whole network |
+//! | `revocation` | revokes a member and checks that it stays out |
 //! | `faults` | the true state of the network |
 //! | `promises` | checks the history against each promise |
 //! | `removals` | checks that members only leave a live view with cause |
@@ -39,6 +40,7 @@ mod promises;
 mod recovery;
 mod regressions;
 mod removals;
+mod revocation;
 mod setup;
 mod workload;
 
@@ -63,6 +65,7 @@ use phalanx_gossip::member::MemberId;
 use phalanx_node::Node;
 use phalanx_node::transport::Transport;
 use phalanx_test_support::{repository, seeds};
+use phalanx_trust::TlsConfig;
 use promises::{DETECTION_TIME, Promise, Run, Verdicts};
 use setup::Setup;
 
@@ -107,15 +110,28 @@ impl Cluster {
         *self.phase.lock()
     }
 
-    /// Returns when the last fault ends or a host is lost for good, whichever is later.
+    /// Returns when the last fault ends, a host is lost for good or a revocation has reached every
+    /// node, whichever is latest.
     fn healed_at(&self) -> Duration {
         let addresses = self.setup.addresses.healed_at();
         let cut = self.setup.initial_cut.as_ref().map(|cut| cut.until);
         let chaos = self.network.chaos_healed_at();
         let loss = self.setup.lasting.lost_host.map(|(_, at)| at);
+        let revoked = self.setup.revocation.as_ref().map(|it| *it.rollout().end());
         let outage = self.setup.network_outage.as_ref().map(|it| *it.0.end());
-        let others = [cut, loss, outage].into_iter().flatten();
+        let others = [cut, loss, outage, revoked].into_iter().flatten();
         others.fold(chaos.max(addresses), Duration::max)
+    }
+
+    /// Returns the certificate and revocation list that are currently on a member's host.
+    fn tls_config(&self, node: NodeId) -> TlsConfig {
+        let revocation = self.setup.revocation.as_ref();
+        let has_list = revocation.is_some_and(|it| it.has_reached(node, self.network.elapsed()));
+        let mut certificates = self.certificates.lock();
+        TlsConfig {
+            revoked_certificates: has_list.then(|| certificates.revocation_list()),
+            ..certificates.tls_config(node)
+        }
     }
 
     fn count(&self, work: Work) {
@@ -210,9 +226,9 @@ async fn run(network: Testbed, setup: Setup, faults: Option<&str>) -> TestResult
     let recovered = recovery::check(&cluster).await;
     verdicts.record(Promise::ClusterRecovers, violation(recovered));
     *cluster.phase.lock() = Phase::Completion;
-    if lasting.lost_host.is_some() {
+    if lasting.lost_host.is_some() || cluster.setup.revocation.is_some() {
         // Another fault may have kept members from noticing the loss, so give them the full
-        // detection time.
+        // detection time. A revoked member spends that time trying to get back in.
         let due = cluster.healed_at() + DETECTION_TIME + secs(1);
         sleep(due.saturating_sub(network.elapsed())).await;
     }

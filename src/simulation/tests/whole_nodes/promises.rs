@@ -55,12 +55,13 @@ pub(super) enum Promise {
     LeavingMemberIsRemoved,
     LeaveIsNotReportedAsDeath,
     LostWorkHasCause,
+    RevokedMemberStaysOut,
     ClusterRecovers,
     NothingIsLeftOver,
 }
 
 impl Promise {
-    pub(super) const ALL: [Self; 19] = [
+    pub(super) const ALL: [Self; 20] = [
         Self::SilentMemberIsRemoved,
         Self::DeafMemberIsRemoved,
         Self::ReachableMemberStaysAlive,
@@ -78,6 +79,7 @@ impl Promise {
         Self::LeavingMemberIsRemoved,
         Self::LeaveIsNotReportedAsDeath,
         Self::LostWorkHasCause,
+        Self::RevokedMemberStaysOut,
         Self::ClusterRecovers,
         Self::NothingIsLeftOver,
     ];
@@ -123,6 +125,9 @@ impl Run<'_> {
             self.check_removal_causes(life, verdicts);
             self.check_firewall_warnings(life, verdicts);
             self.check_minorities(life, verdicts);
+            if let Some(revocation) = &self.setup.revocation {
+                revocation.check(life, verdicts);
+            }
         }
         for (index, life) in self.history.lives.iter().enumerate() {
             if let Some(leave) = life.leave.filter(|leave| leave.has_returned) {

@@ -55,8 +55,9 @@ pub(super) async fn check(cluster: &Cluster) -> TestResult<()> {
     };
     wait_until_none(cluster, deadline, has_all).await?;
     let mut nodes = cluster.nodes.lock().clone();
-    if let Some((lost, _)) = cluster.setup.lasting.lost_host {
-        nodes.remove(&name(lost));
+    let lost = cluster.setup.lasting.lost_host.map(|(host, _)| host);
+    for gone in lost.into_iter().chain(cluster.setup.revoked_member()) {
+        nodes.remove(&name(gone));
     }
     let mut pings = Vec::new();
     for (from, node) in &nodes {

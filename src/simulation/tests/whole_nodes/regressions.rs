@@ -13,6 +13,7 @@ use super::faults::Window;
 use super::history::NEVER;
 use super::initial_cut::InitialCut;
 use super::lasting::LastingFaults;
+use super::revocation::{Breach, Revocation};
 use super::setup::Activity::{
     Broadcast, ContactPoints, DrainAndLeave, FastMetadata, Leave, Metadata, OneWayMessage, Renewal,
     Request, SlowRequests, Stream,
@@ -56,6 +57,8 @@ fn base() -> Setup {
         lasting: LastingFaults::default(),
         network_outage: None,
         with_initial_metadata: Vec::new(),
+        revocation: None,
+        has_join_token: false,
         has_two_releases: false,
     }
 }
@@ -704,5 +707,56 @@ fn seeds_that_found_bugs_keep_their_promises() {
         let checked = &report.verdicts.checked;
         assert!(seed != DEAF_SEED || checked.contains_key(&Promise::DeafMemberIsRemoved));
         keeps_promises(&report)
+    });
+}
+
+/// Returns a cluster in which n1, n2 and n3 revoke n4 at the given times.
+fn revoking(arrivals: [Duration; 3]) -> Setup {
+    Setup {
+        members: 4,
+        security: OwnCertificates,
+        workload: vec![Request],
+        revocation: Some(Revocation {
+            member: NodeId(3),
+            arrivals: NodeId::first(3).zip(arrivals).collect(),
+        }),
+        has_join_token: true,
+        ..base()
+    }
+}
+
+/// n3 restarts and receives the views of n1 and n2, which suspect n4 but haven't revoked it yet.
+#[test]
+fn starting_node_rejects_revoked_suspect() {
+    for_each_seed([1], async |network| {
+        let faults = "[{at: 5s, for: 12s, isolate: n4}, {at: 4s, for: 4500ms, crash: n3}]";
+        let report = run(
+            network,
+            revoking([secs(25), secs(25), secs(6)]),
+            Some(faults),
+        )
+        .await?;
+        assert_eq!(report.verdicts.checked[&Promise::RevokedMemberStaysOut], 3);
+        keeps_promises(&report)
+    });
+}
+
+/// Plaintext nodes never read the list, so they behave as if revocation did nothing.
+#[test]
+fn ineffective_revocation_breaks_its_promise() {
+    for_each_seed([1], async |network| {
+        let setup = Setup {
+            security: Plaintext,
+            ..revoking([Duration::ZERO; 3])
+        };
+        let report = run(network, setup, Some("[]")).await?;
+        let text = &report.verdicts.broken[&Promise::RevokedMemberStaysOut];
+        for breach in [Breach::Connection, Breach::JoinEvent, Breach::LiveRecord] {
+            assert!(
+                text.contains(&format!("{breach:?}")),
+                "{breach:?} should be reported: {text}"
+            );
+        }
+        Ok(())
     });
 }

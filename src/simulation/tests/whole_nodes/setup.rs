@@ -11,6 +11,7 @@ use super::addresses::AddressFaults;
 use super::initial_cut::InitialCut;
 use super::lasting::LastingFaults;
 use super::network_outage::NetworkOutage;
+use super::revocation::Revocation;
 use super::{name, secs};
 use crate::model::rng::SimRng;
 use crate::scenario::{FaultKind, FaultMix};
@@ -59,6 +60,8 @@ pub(super) struct Setup {
     pub(super) network_outage: Option<NetworkOutage>,
     /// The members that start with metadata. The rest have none until the workload sets a key.
     pub(super) with_initial_metadata: Vec<NodeId>,
+    pub(super) revocation: Option<Revocation>,
+    pub(super) has_join_token: bool,
     /// Whether each node randomly runs either the current or the next release when it starts.
     pub(super) has_two_releases: bool,
 }
@@ -150,6 +153,8 @@ impl Setup {
             lasting: LastingFaults::default(),
             network_outage: None,
             with_initial_metadata: Vec::new(),
+            revocation: None,
+            has_join_token: SimRng::new(seed, "join token").below(3) == 0,
             has_two_releases: rng.below(2) == 0,
         };
         setup.addresses = AddressFaults::draw(seed, members, setup.has_names);
@@ -165,6 +170,7 @@ impl Setup {
         setup.network_outage = NetworkOutage::draw(seed, &setup);
         let rng = &mut SimRng::new(seed, "initial metadata");
         setup.with_initial_metadata = setup.nodes().filter(|_| rng.below(3) == 0).collect();
+        setup.revocation = Revocation::draw(seed, &setup);
         setup
     }
 
@@ -197,6 +203,10 @@ impl Setup {
     /// learned about.
     pub(super) fn has_unbound_keys(&self) -> bool {
         !self.has_identity_rule && (self.restarts_with_new_key || self.has(Activity::Renewal))
+    }
+
+    pub(super) fn revoked_member(&self) -> Option<NodeId> {
+        self.revocation.as_ref().map(|revocation| revocation.member)
     }
 
     pub(super) fn has(&self, activity: Activity) -> bool {
