@@ -10,7 +10,7 @@ nodes: {count: 5, tls: true}
 timeline:
   - {at: 5s, certificate: {nodes: n4, certificate: {valid: 9d}}}
   - {id: cut, at: 10s, isolate: n3, for: 2500ms}
-  - {at: 10100ms, leave: n4, for: 1500ms}
+  - {at: 10100ms, crash: n4, for: 1500ms}
 expect:
   eventually:
     - {within: 20s, of: cut.end, views: truth}
