@@ -184,11 +184,13 @@ impl FrameForger {
                 code: RefusalCode::MemberIdInUse,
                 cause: None,
                 address: None,
+                token: None,
             },
             request.clone(),
             Frame::JoinRetry {
                 join,
                 generation: 1 << 50,
+                token: None,
             },
             page.clone(),
             ask(Request::Ping),

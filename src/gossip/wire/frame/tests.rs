@@ -57,6 +57,7 @@ pub(in crate::wire) fn one_of_each() -> Vec<Frame> {
             code: RefusalCode::DialBackFailed,
             cause: Some(RefusalCode::Unreachable),
             address: Some("10.0.0.1:9".parse().unwrap()),
+            token: None,
         },
         Frame::JoinRequest {
             join,
@@ -66,6 +67,7 @@ pub(in crate::wire) fn one_of_each() -> Vec<Frame> {
         Frame::JoinRetry {
             join,
             generation: 6,
+            token: None,
         },
         Frame::Page {
             entries: vec![entry.clone()],
@@ -87,6 +89,7 @@ pub(in crate::wire) fn one_of_each() -> Vec<Frame> {
             code: Some(RefusalCode::DialBackFailed),
             cause: Some(RefusalCode::Unreachable),
             address: Some("10.0.0.1:9".parse().unwrap()),
+            token: None,
         },
         Frame::WantIdentity,
         Frame::Voters(vec![MemberId::new("1").unwrap()]),
