@@ -64,6 +64,18 @@ impl Membership {
             }
             (LinkOwner::Member(_), _, frame) => self.handle_member_frame(link, frame)?,
             (.., Frame::Bye) => self.links.close(&mut self.context, link, LinkClosure::Bye),
+            // The join has to start over, so that a new handshake either verifies the peer again or
+            // tells it exactly why it's refused.
+            (LinkOwner::OutgoingJoin(_) | LinkOwner::IncomingJoin, Some(join), _)
+                if !self.certificates().is_still_valid(join.peer()) =>
+            {
+                let end = if link.is_dialed() {
+                    LinkClosure::Outdated
+                } else {
+                    LinkClosure::busy(Duration::ZERO)
+                };
+                self.links.close(&mut self.context, link, end);
+            }
             // Until the peer is a member, unknown frames count towards the handshake's size limit.
             (_, None, frame) | (.., frame @ Frame::Unknown { .. }) => {
                 let cache = self.identities.cache();
@@ -202,6 +214,12 @@ impl Membership {
 
     /// Puts a member connection into service and sends everything that was waiting for one.
     pub(crate) fn open_member_link(&mut self, link: &AuthenticatedLink) {
+        // An expiry or rejection only closes the connections that were already in service.
+        if !self.certificates().is_still_valid(link.peer()) {
+            return self
+                .links
+                .close(&mut self.context, link.id(), LinkClosure::Bye);
+        }
         let context = &mut self.context;
         let member = &link.peer().id;
         self.links.promote_to_member(context.now, link);

@@ -51,6 +51,9 @@ pub(crate) fn messages(
         Err(RefusalCode::MessagingDisabled)
     } else if !member.is_some_and(|member| member.state().is_live()) {
         Err(RefusalCode::JoinFirst)
+    } else if !certificates.is_still_valid(peer) {
+        // `member` has already ruled out a rejected identity.
+        Err(RefusalCode::CertificateExpired)
     } else if others.count() >= MESSAGE_LINKS_MAX {
         Err(RefusalCode::Busy)
     } else {

@@ -1,0 +1,68 @@
+//! Tests for certificates that stop being valid partway through a handshake or join.
+
+use std::time::Duration;
+
+use super::harness::{AdmissionNetwork, trust};
+use super::timeouts::{show_progress, start_unfinished_join};
+use super::*;
+
+#[test]
+fn distrusted_peer_loses_its_unfinished_join() {
+    for (n, peer) in [(0, 1), (1, 0)] {
+        for is_member in [false, true] {
+            let mut world = AdmissionNetwork::tls(2);
+            world.nodes[n].also_trusts = Some(world.change_key(peer));
+            if is_member {
+                world.add_member(n, peer);
+            }
+            start_unfinished_join(&mut world);
+            let link = world.nodes[n].membership.links.ids()[0];
+            show_progress(&mut world, n);
+            assert!(!world.closed.contains(&(n, link)));
+
+            world.nodes[n].also_trusts = None;
+            world.with(n, |node| node.reload_tls(node.context.now));
+            show_progress(&mut world, n);
+            assert!(
+                world.closed.contains(&(n, link)),
+                "node {n} should have closed the join's connection"
+            );
+        }
+    }
+}
+
+#[test]
+fn join_starts_over_after_harmless_reload() {
+    let mut world = AdmissionNetwork::tls(2);
+    world.start_join(1, 0);
+    while !world.sent(0).contains(&"JoinAccept") {
+        assert!(world.step());
+    }
+    world.with(1, |node| node.reload_tls(node.context.now));
+    world.run();
+    assert!(matches!(
+        world.outcomes(1)[..],
+        [JoinOutcome::Retry { .. }, JoinOutcome::Joined]
+    ));
+    assert_eq!(world.refusals_by(1), []);
+}
+
+#[test]
+fn handshake_ending_after_expiry_opens_no_connection() {
+    for owner in [LinkOwner::MemberDial, LinkOwner::MessageDial] {
+        for (delay, open) in [(Duration::ZERO, 1), (Duration::from_secs(1), 0)] {
+            let mut world = AdmissionNetwork::tls(2);
+            world.add_member(0, 1);
+            world.now = trust().not_after();
+            world.interceptor = Some(Box::new(|_, frame| *frame != Frame::Ready));
+            world.dial(1, 0, owner(world.id(0)));
+            world.now += delay;
+            world.inject(0, LinkId::accepted(1), Frame::Ready);
+            assert_eq!(
+                world.authenticated(0).len() + world.handed_over(0).len(),
+                open
+            );
+            world.assert_idle(0);
+        }
+    }
+}
