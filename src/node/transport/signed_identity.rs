@@ -6,7 +6,7 @@ use rustls::pki_types::CertificateDer;
 use super::tls::certificate_code;
 use phalanx_gossip::member::MemberId;
 use phalanx_gossip::wire::frame::PeerCheckFailure;
-use phalanx_gossip::wire::hello::{IdentityClaims, SignedIdentity};
+use phalanx_gossip::wire::hello::{IdentityClaims, SignedIdentity, advertised_host};
 use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_time::Timestamp;
 use phalanx_trust::{
@@ -41,7 +41,7 @@ pub fn verify(
         code: RefusalCode::ProtocolViolation,
         source: None,
     })?;
-    let hosts = [host(&claims.advertised).to_owned()];
+    let hosts = [advertised_host(&claims.advertised).to_owned()];
     let claim = claim(&claims.id, &hosts);
     let chain = to_der_chain(&identity.chain);
     let signature = IdentitySignature {
@@ -65,7 +65,7 @@ pub fn check_chain(
     chain: &[Vec<u8>],
     now: Timestamp,
 ) -> Option<PeerCheckFailure> {
-    let hosts = [host(advertised).to_owned()];
+    let hosts = [advertised_host(advertised).to_owned()];
     let claim = claim(id, &hosts);
     let chain = to_der_chain(chain);
     let client = (tls.client_auth() != ClientAuth::None).then_some(PeerRole::Client);
@@ -86,7 +86,7 @@ pub fn check_chain_with_candidate(
     chain: &[Vec<u8>],
     now: Timestamp,
 ) -> Option<PeerCheckFailure> {
-    let hosts = [host(advertised).to_owned()];
+    let hosts = [advertised_host(advertised).to_owned()];
     let error = candidate.verify(&to_der_chain(chain), &claim(id, &hosts), now);
     Some(to_failure(&error.err()?))
 }
@@ -107,12 +107,4 @@ fn to_der_chain(chain: &[Vec<u8>]) -> Vec<CertificateDer<'_>> {
 
 fn to_failure(error: &VerifyError) -> PeerCheckFailure {
     PeerCheckFailure::new(certificate_code(error), error.to_string())
-}
-
-/// Extracts the host from `host:port`, stripping the brackets from an IPv6 address.
-fn host(advertised: &str) -> &str {
-    let host = advertised
-        .rsplit_once(':')
-        .map_or(advertised, |(host, _)| host);
-    host.trim_start_matches('[').trim_end_matches(']')
 }

@@ -235,7 +235,9 @@ impl<'a> SignatureVerifier<'a> {
     }
 }
 
-/// Returns whether an identity and a record are about the same member and generation.
+/// Returns whether an identity and a record are about the same member, generation and address.
 fn describes(claims: &IdentityClaims, record: &RecordRef<'_>) -> bool {
-    claims.id.as_str() == record.id && claims.generation == record.generation
+    claims.id.as_str() == record.id
+        && claims.generation == record.generation
+        && claims.allows_address(record.addr)
 }
