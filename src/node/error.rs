@@ -370,41 +370,25 @@ impl StopReason {
         }
     }
 
-    /// Formats the reason, the remedy and the id to search for in the peer's log as one line.
-    pub(crate) fn explain(&self) -> String {
-        let mut text = self.to_string();
-        if let Some(remedy) = self.remedy() {
-            text += &format!("; {remedy}");
-        }
-        if let Self::Refused(refusal) = self
-            && let Some(id) = refusal.correlation
-        {
-            text += &format!(". Search the peer's log for {id}");
-        }
-        text
-    }
-}
-
-impl fmt::Display for StopReason {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+    /// Says why the node stopped, without the remedy.
+    #[must_use]
+    pub fn cause(&self) -> String {
         match self {
-            Self::Aborted => f.write_str("it stopped without leaving the cluster"),
+            Self::Aborted => String::from("it stopped without leaving the cluster"),
             Self::BindAddrChanged { ip } => {
-                write!(f, "the host name this node listens on now resolves to {ip}")
+                format!("the host name this node listens on now resolves to {ip}")
             }
-            Self::LeaveTimedOut { .. } => f.write_str(
+            Self::LeaveTimedOut { .. } => String::from(
                 "it left the cluster, but the leave timed out and unfinished work was abandoned",
             ),
-            Self::Left { .. } => f.write_str("it left the cluster"),
-            Self::Refused(refusal) if refusal.by_us => write!(
-                f,
+            Self::Left { .. } => String::from("it left the cluster"),
+            Self::Refused(refusal) if refusal.by_us => format!(
                 "this node cannot join because it refused {}: {}",
                 refusal.peer,
                 refusal.reason()
             ),
-            Self::Refused(refusal) => refusal.fmt(f),
-            Self::Replaced => write!(
-                f,
+            Self::Refused(refusal) => refusal.to_string(),
+            Self::Replaced => format!(
                 "a newer process with the same member id replaced this node: {}",
                 RefusalCode::MemberIdInUse
             ),
@@ -412,17 +396,26 @@ impl fmt::Display for StopReason {
     }
 }
 
+/// Formats the cause, the remedy and the id to search for in the peer's log as one line.
+impl fmt::Display for StopReason {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.cause())?;
+        if let Some(remedy) = self.remedy() {
+            write!(f, "; {remedy}")?;
+        }
+        if let Self::Refused(refusal) = self
+            && let Some(id) = refusal.correlation
+        {
+            write!(f, ". Search the peer's log for {id}")?;
+        }
+        Ok(())
+    }
+}
+
 /// Error returned when waiting on a node that has stopped.
 #[derive(Clone, PartialEq, Eq, thiserror::Error)]
 #[error("the node has stopped: {0}")]
 pub struct NodeStopped(pub StopReason);
-
-/// Includes the remedy, since this is what users see when `main` returns the error.
-impl fmt::Debug for NodeStopped {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "the node has stopped: {}", self.0.explain())
-    }
-}
 
 /// Error returned when certificates can't be reloaded. The node keeps its current ones.
 #[derive(thiserror::Error)]
@@ -493,6 +486,7 @@ impl CertCheckError {
 phalanx_time::debug_as_text! {
     StartError, remedy;
     ConfigFieldError, remedy;
+    NodeStopped;
     ReloadError, remedy;
     CertCheckError, remedy;
 }
@@ -563,7 +557,7 @@ mod tests {
             refusal.correlation = Some(id);
             StopReason::Refused(refusal)
         };
-        let line = refused(false).explain();
+        let line = refused(false).to_string();
         assert!(line.ends_with(&format!("for {id}")), "{line}");
         assert!(
             line.starts_with("127.0.0.1:1 refused this node: TokenMismatch: "),
@@ -574,7 +568,7 @@ mod tests {
             "{line}"
         );
         assert!(line.contains(" (a detail); "), "{line}");
-        let line = refused(true).explain();
+        let line = refused(true).to_string();
         let prefix = "this node cannot join because it refused 127.0.0.1:1: TokenMismatch: ";
         assert!(line.starts_with(&format!("{prefix}a detail; ")), "{line}");
     }

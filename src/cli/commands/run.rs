@@ -292,7 +292,7 @@ async fn reload(node: &Node, configuration: &ReloadableConfig) {
 }
 
 fn exit_status(log: &Logger, reason: &StopReason) -> CommandResult {
-    let mut report = ErrorReport::from(reason.to_string());
+    let mut report = ErrorReport::from(reason.cause());
     report.help = reason.remedy().map(str::to_owned);
     match reason {
         // The node has already logged any timeout, and a supervisor shouldn't mistake it for a

@@ -243,7 +243,6 @@ impl NodeLog {
         self.flush();
         let code = details.code.map(display);
         let correlation = details.correlation.map(display);
-        let reason = reason.explain();
         tracing::error!(target: STOP_LOG_TARGET, code, correlation, node = %self.node, "{reason}");
     }
 
