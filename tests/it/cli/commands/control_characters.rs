@@ -148,7 +148,8 @@ fn cli_escapes_control_characters_in_errors() {
 
 #[test]
 fn cli_escapes_control_characters_in_event_stream() {
-    let event = json!({ "id": "1", "at": PAYLOAD, "kind": "Ready", "text": PAYLOAD });
+    let event =
+        json!({ "id": "1", "at": "2026-01-01T00:00:00Z", "kind": "Ready", "text": PAYLOAD });
     let admin = serve(move |_| (200, format!("event: event\ndata: {event}\n\n")));
     for format in ["human", "json"] {
         let mut child = phalanx(&[])
