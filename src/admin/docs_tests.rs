@@ -1,5 +1,4 @@
-//! Checks that the OpenAPI document and the reference pages for endpoints and events match the
-//! code.
+//! Checks that the OpenAPI document, the reference pages and the alert rules match the code.
 
 use std::fmt::Write;
 use std::{env, fs};
@@ -10,7 +9,8 @@ use serde_json::Value;
 use super::api;
 use crate::responses::*;
 use phalanx_gossip::event::Event;
-use phalanx_test_support::assert_doc_table;
+use phalanx_node::ProblemCode;
+use phalanx_test_support::{assert_doc_table, repository};
 
 /// Run `UPDATE_DOCS=1 cargo test docs` to regenerate the document after changing a response type.
 #[test]
@@ -19,7 +19,12 @@ fn openapi_document_matches_routes_and_types() {
         (CertificatesView, ConnectionView, ErrorView, EventView),
         (RecentEventsView, PeerCheckView, MemberView, MetadataView),
         (LaggedView, RefusalView, ReloadView, SettingView),
-        (SnapshotView, TopologyView, UntrustedMemberView),
+        (
+            DiagnosisView,
+            SnapshotView,
+            TopologyView,
+            UntrustedMemberView,
+        ),
     );
     let found: Value = serde_json::from_str(api::OPENAPI_DOCUMENT).unwrap();
     let mut paths = api::routes().map(|(path, _)| path);
@@ -70,4 +75,34 @@ fn events_reference_lists_every_event() {
         writeln!(table, "| `{name}` | {meaning} |").unwrap();
     }
     assert_doc_table("docs/reference/events.md", "events", &(table + "\n"));
+}
+
+#[test]
+fn problems_reference_lists_every_code() {
+    assert!(ProblemCode::ALL.is_sorted_by_key(|code| code.severity()));
+    let mut table = String::from("\n| code | severity | meaning |\n|---|---|---|\n");
+    for code in ProblemCode::ALL {
+        let (name, severity) = (code.as_str(), code.severity().as_str());
+        writeln!(table, "| `{name}` | {severity} | {} |", code.meaning()).unwrap();
+    }
+    assert_doc_table("docs/reference/problems.md", "problems", &(table + "\n"));
+}
+
+#[test]
+fn lasting_problems_alert_with_their_severity() {
+    let file = repository().join("docs/deploy/prometheus/alerts.yml");
+    let alerts = fs::read_to_string(file).unwrap();
+    // A suspicion is over within seconds.
+    for code in ProblemCode::ALL
+        .iter()
+        .filter(|code| **code != ProblemCode::MemberSuspected)
+    {
+        let selects = |rule: &&str| rule.split(['"', '|']).any(|word| word == code.as_str());
+        let rule = alerts.split("- alert: ").find(selects);
+        let severity = format!("severity: {}", code.severity().as_str());
+        assert!(
+            rule.is_some_and(|rule| rule.contains(&severity)),
+            "{code:?} should have an alert with {severity}"
+        );
+    }
 }

@@ -33,7 +33,7 @@ use crate::auth::HttpClientInfo;
 use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_node::transport::pending_handshakes::{FIRST_BYTE_TIMEOUT, PendingHandshakes};
 use phalanx_node::transport::tls::sniff::TLS_HANDSHAKE;
-use phalanx_node::{AdminHandle, EventStream};
+use phalanx_node::{AdminHandle, EventStream, ReloadTarget};
 use phalanx_trust::ClientHandshakeFailure;
 
 /// The maximum number of open connections.
@@ -87,17 +87,29 @@ pub(super) async fn serve(
             }
             if let Some((source, current)) = token {
                 let reload = AdminHandle::new(&context.node).reload_signal();
+                let node = context.node.clone();
                 tasks.spawn(async move {
                     let set_token = |token| authorizer.set_token(token);
                     source
-                        .watch(TOKEN_DESCRIPTION, current, POLL_INTERVAL, reload, set_token)
+                        .watch(
+                            TOKEN_DESCRIPTION,
+                            current,
+                            POLL_INTERVAL,
+                            reload,
+                            set_token,
+                            |result| {
+                                AdminHandle::new(&node)
+                                    .record_reload(ReloadTarget::ManagementToken, result)
+                            },
+                        )
                         .await;
                     Ok(())
                 });
             }
             if let Some(certificate) = certificate {
-                tasks.spawn(async {
-                    certificate.watch().await;
+                let node = context.node.clone();
+                tasks.spawn(async move {
+                    certificate.watch(AdminHandle::new(&node)).await;
                     Ok(())
                 });
             }

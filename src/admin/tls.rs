@@ -12,7 +12,7 @@ use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 
 use phalanx_config::{AdminTlsConfig, ClientCertConfig};
-use phalanx_node::wall_clock;
+use phalanx_node::{AdminHandle, ReloadTarget, wall_clock};
 use phalanx_time::WithRemedy;
 use phalanx_trust::{CertLoadError, CertificateInfo, TlsConfig, TlsContext};
 
@@ -69,7 +69,7 @@ impl AdminCertificate {
 
     /// Polls the files and reloads them when they change. If they are invalid, logs the error and
     /// keeps the old certificate.
-    pub(super) async fn watch(mut self) {
+    pub(super) async fn watch(mut self, node: AdminHandle<'_>) {
         let mut last_failure = None;
         loop {
             sleep(POLL_INTERVAL).await;
@@ -81,11 +81,14 @@ impl AdminCertificate {
                 .ok()
                 .filter(|files_hash| self.files_hash != *files_hash)
             else {
+                node.record_reload(ReloadTarget::ManagementCertificate, Ok(()));
                 continue;
             };
             let loaded = TlsContext::load(&self.options, wall_clock()).and_then(|(trust, _)| {
                 Ok((build_server_config(&trust, self.clients.as_ref())?, trust))
             });
+            let result = loaded.as_ref().map(drop).map_err(|error| error as _);
+            node.record_reload(ReloadTarget::ManagementCertificate, result);
             match loaded {
                 Ok((server_config, trust)) => {
                     self.files_hash = files_hash;

@@ -35,7 +35,7 @@ pub(super) fn node(role: Role, settings: &ResolvedSettings) -> NodeConfig {
         join_retry_refused: settings.get(&table::JOIN_RETRY_REFUSED),
         explicit_plaintext: !has_tls && settings.setting(&table::TLS_ENABLED).is_explicit(),
         ready_members,
-        cluster_size: brokers.max(ready_members),
+        cluster_size: brokers,
         voters: voters(settings, brokers),
         udp: settings.get(&table::UDP_ENABLED),
         transport: settings.get(&table::TRANSPORT),

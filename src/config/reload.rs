@@ -12,7 +12,7 @@ use crate::settings::ResolvedSettings;
 use crate::source::reader::FlagValue;
 use phalanx_gossip::member::Role;
 use phalanx_node::TlsSource;
-use phalanx_node::{Node, ReloadError, ReloadOutcome, TrustOverlap};
+use phalanx_node::{AdminHandle, Node, ReloadError, ReloadOutcome, ReloadTarget, TrustOverlap};
 use phalanx_time::Remedy;
 use phalanx_trust::Secret;
 
@@ -116,6 +116,25 @@ impl ReloadableConfig {
         overlap: TrustOverlap,
     ) -> Result<ConfigReloadOutcome, ConfigReloadError> {
         let _one_at_a_time = self.reloading.lock().await;
+        let result = self.apply(node, overlap).await;
+        let record =
+            |result| AdminHandle::new(node).record_reload(ReloadTarget::Configuration, result);
+        match &result {
+            Err(error @ ConfigReloadError::Config(_)) => record(Err(error as _)),
+            // The node records these itself.
+            Err(ConfigReloadError::Trust(
+                ReloadError::Load(_) | ReloadError::WouldDistrustAllMembers { .. },
+            )) => {}
+            _ => record(Ok(())),
+        }
+        result
+    }
+
+    async fn apply(
+        &self,
+        node: &Node,
+        overlap: TrustOverlap,
+    ) -> Result<ConfigReloadOutcome, ConfigReloadError> {
         let Some(ConfigLocation {
             section,
             file,

@@ -195,6 +195,13 @@ events! {
     /// This node or a peer refused a connection. Limited to ten events per code per minute, though
     /// `/refusals` counts them all.
     Refused(Refusal),
+    /// This node failed to reload its configuration, certificates or a token, and keeps the current
+    /// ones.
+    #[non_exhaustive]
+    ReloadFailed => reload_failed {
+        /// What couldn't be reloaded, and why.
+        error: String,
+    },
     /// This node is stopping because the cluster refused it or a newer generation replaced it.
     #[non_exhaustive]
     Stopped => stopped {
@@ -517,6 +524,7 @@ impl Event {
                     format!("this node lost quorum: {responding} of {voters} voters responding"),
                 )
             },
+            Self::ReloadFailed { error } => texts(Warning, "reload failed", error),
             Self::Ready => texts(Info, "ready", "this node is ready"),
             Self::Refused(refusal) => {
                 let Refusal { peer, code, .. } = refusal;

@@ -1,18 +1,39 @@
 # Alerts on the metrics in docs/reference/metrics.md. Test them with `promtool test rules alerts_test.yml`.
 # Some alerts aggregate by job, so scrape each cluster under its own job.
+# Alerts on phalanx_problems follow the nodes' own diagnosis. The others compare nodes or watch rates.
 groups:
   - name: phalanx
     rules:
       - alert: PhalanxNodeNotReady
         expr: >-
-          phalanx_ready == 0
+          phalanx_problems{code=~"AddressUnusable|NotReady"} > 0
         for: 5m
         labels:
           severity: critical
         annotations:
-          summary: "{{ $labels.instance }} cannot join its cluster"
-          description: "The node has been up for five minutes, but none of its contact points has accepted it."
-          action: "Run phalanx events --admin URL to see why each contact point failed. To test the join step by step, run phalanx doctor on the node's host with the same configuration."
+          summary: "{{ $labels.instance }} is not ready"
+          description: "The node has no usable address, has not been admitted, or is waiting for more members."
+          action: "Run phalanx status --admin URL for the cause. To test the join step by step, run phalanx doctor on the node's host with the same configuration."
+      - alert: PhalanxNodeRefused
+        expr: >-
+          phalanx_problems{code=~"CertificateRevoked|NodeRefused"} > 0
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }} is revoked or being refused"
+          description: "The node's certificate is revoked, or members refuse it for another reason that retrying won't fix."
+          action: "Run phalanx status --admin URL for the refusal code and its remedy."
+      - alert: PhalanxNodeAlone
+        expr: >-
+          phalanx_problems{code="ContactPointsFailing"} > 0
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} cannot reach its cluster"
+          description: "The node's contact points have been failing for ten minutes."
+          action: "Run phalanx status --admin URL to see why each one failed."
       - alert: PhalanxNobodyReports
         expr: >-
           absent(phalanx_ready)
@@ -25,24 +46,34 @@ groups:
           action: "Check that the nodes are running, that Prometheus has the token (or metricsPublic is set), and that the management port's certificate covers the target's name."
       - alert: PhalanxMemberDead
         expr: >-
-          max by (job) (phalanx_members{state="dead"}) > 0
+          max by (job, code) (phalanx_problems{code=~"MemberExited|MemberUnresponsive"}) > 0
         for: 1m
         labels:
           severity: critical
         annotations:
-          summary: "{{ $value }} members of {{ $labels.job }} are dead"
-          description: "These members stopped responding without leaving the cluster."
-          action: "Find them with phalanx members and restart them. If a member is gone for good, run phalanx forget ID."
+          summary: "a member of {{ $labels.job }} is dead: {{ $labels.code }}"
+          description: "A member exited or stopped responding without leaving the cluster. An unresponsive member may still be running."
+          action: "Run phalanx status --admin URL to find the member. If it is gone for good, run phalanx forget ID."
       - alert: PhalanxMembersMissing
         expr: >-
-          max by (job) (phalanx_cluster_size) > max by (job) (phalanx_live_members{role="broker"})
+          max by (job) (phalanx_problems{code="BrokersMissing"}) > 0
         for: 10m
         labels:
           severity: critical
         annotations:
-          summary: "{{ $labels.job }} has fewer live brokers than clusterSize ({{ $value }})"
-          description: "No node has seen the expected number of live brokers for ten minutes. The missing brokers have died or never joined."
-          action: "Run phalanx members on each node and start any brokers that are down. If a broker is running alone, check that its contact points resolve to other members. If you have scaled down, lower clusterSize on all nodes."
+          summary: "{{ $labels.job }} is missing brokers"
+          description: "For ten minutes, a node has known fewer brokers than clusterSize. The rest never joined it or have been forgotten."
+          action: "Run phalanx status on each node and start any brokers that are down. If you have scaled down, lower clusterSize on all nodes."
+      - alert: PhalanxBrokerLeft
+        expr: >-
+          max by (job) (phalanx_problems{code="BrokerLeft"}) > 0
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "a broker has left {{ $labels.job }}"
+          description: "A broker left gracefully, and the cluster has been smaller than clusterSize for ten minutes."
+          action: "Start the broker again or, if you have scaled down, lower clusterSize on all nodes."
       - alert: PhalanxClustersApart
         expr: >-
           count by (job) (count by (job, origin) (phalanx_cluster_info)) > 1
@@ -62,46 +93,56 @@ groups:
           severity: critical
         annotations:
           summary: "members of {{ $labels.job }} disagree about who is alive"
-          description: "Some nodes have seen fewer live members than the rest for five minutes, which suggests a network partition."
-          action: "Compare phalanx members across several nodes, and make sure that TCP and UDP can reach the cluster port on every node. The two sides will reconnect automatically."
+          description: "Some nodes have seen fewer live members than the rest for five minutes, as happens during a partition or when a member is locked out."
+          action: "Compare phalanx status across several nodes to find the cause."
       - alert: PhalanxNodeCutOff
         expr: >-
-          phalanx_quorum == 0
+          phalanx_problems{code="CutOff"} > 0
         for: 1m
         labels:
           severity: critical
         annotations:
-          summary: "{{ $labels.instance }} is cut off from the majority"
+          summary: "{{ $labels.instance }} may be cut off"
+          description: "The node cannot reach much of its cluster, which may be running without it."
+          action: "Check this node's own network and firewall first, then compare with phalanx status on another node."
+      - alert: PhalanxNoQuorum
+        expr: >-
+          phalanx_problems{code="NoQuorum"} > 0
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }} has no quorum"
           description: "The node has been without quorum for a minute, so any work that requires quorum has stopped on it."
-          action: "Run phalanx members --admin URL to see how many voters are responding and which members are dead. Restart any that are down, and make sure that TCP and UDP can reach the cluster port on every node."
+          action: "Run phalanx status --admin URL for the cause."
       - alert: PhalanxVotersDiffer
         expr: >-
-          phalanx_voter_mismatches > 0
+          phalanx_problems{code="VotersDiffer"} > 0
         for: 15m
         labels:
           severity: warning
         annotations:
           summary: "{{ $labels.instance }} disagrees with other members about the voter list"
           description: "Both sides of a partition could claim quorum."
-          action: "Run phalanx doctor --admin URL to find the mismatched members, then set the same clusterSize or voters on every node."
+          action: "Run phalanx status --admin URL to find the mismatched members, then set the same clusterSize or voters on every node."
       - alert: PhalanxMemberUntrusted
         expr: >-
-          phalanx_members_untrusted > 0
-        for: 5m
+          max by (job) (phalanx_problems{code="MemberDistrusted"}) > 0
+        for: 1m
         labels:
-          severity: warning
+          severity: critical
         annotations:
-          summary: "{{ $labels.instance }} does not trust {{ $value }} members that its peers accept"
-          description: "This node rejects certificates that other members have accepted."
-          action: "Run phalanx doctor --admin URL to see which members distrust each other and why. Usually a node is missing a new CA."
+          summary: "a member of {{ $labels.job }} is locked out"
+          description: "At least one node rejects a member's certificate, for example because it is revoked, has expired or comes from an unknown CA."
+          action: "Run phalanx status --admin URL for the refusal code and its remedy. If the member was meant to go, run phalanx forget ID."
       - alert: PhalanxPairsWithoutUdp
         expr: >-
-          phalanx_pairs_without_udp{reason="lost"} > 0
+          phalanx_problems{code="UdpBlocked"} > 0
         for: 5m
         labels:
           severity: warning
         annotations:
-          summary: "UDP is not getting through between {{ $labels.instance }} and {{ $value }} members"
+          summary: "UDP is not getting through between {{ $labels.instance }} and other members"
           description: "These members respond over TCP but not UDP, so gossip has fallen back to TCP."
           action: "Allow UDP on the cluster port in both directions. Run phalanx members to see which members are affected."
       - alert: PhalanxProbesFail
@@ -142,26 +183,45 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} refused a peer or was refused: {{ $labels.code }}"
           description: "A connection was refused in the last ten minutes."
-          action: "See the dashboard or GET /refusals for the peer, the reason and the remedy. Either one of your nodes is misconfigured or an unknown peer tried to connect."
+          action: "See the dashboard or GET /refusals for the peer, the reason and the remedy. Either one of your nodes is misconfigured or revoked, or an unknown peer tried to connect."
       - alert: PhalanxCertificateExpires
         expr: >-
-          phalanx_certificate_expiry_seconds{certificate="own"} - time() and phalanx_certificate_renew_by_seconds < time()
+          max by (job) (phalanx_problems{code="RenewalOverdue"}) > 0
         for: 5m
         labels:
           severity: warning
         annotations:
-          summary: "the certificate for {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
-          description: "Once the certificate expires, other members will refuse all connections with this node."
-          action: "Issue a new certificate, confirm with phalanx certs check that all members would trust it, and replace the node's file. No restart is needed."
+          summary: "a certificate in {{ $labels.job }} is overdue for renewal"
+          description: "Once the certificate expires, other members will refuse all connections with its node."
+          action: "Run phalanx status --admin URL to find the node. Issue a new certificate, confirm with phalanx certs check that all members would trust it, and replace the node's file. No restart is needed."
       - alert: PhalanxCertificateExpiresNow
         expr: >-
-          min by (job) (phalanx_certificate_expiry_seconds - time() < (phalanx_certificate_expiry_seconds - phalanx_certificate_renew_by_seconds) / 4)
+          max by (job) (phalanx_problems{code="CertificateExpiring"}) > 0
         labels:
           severity: critical
         annotations:
-          summary: "a certificate in {{ $labels.job }} expires in {{ $value | humanizeDuration }}"
+          summary: "a certificate in {{ $labels.job }} is about to expire"
           description: "Renewal is overdue, and less than a quarter of the time between the renew-by time and expiry remains."
-          action: "Find the certificate on the dashboard, which sorts them by expiry. Issue a new one and replace the node's file. No restart is needed."
+          action: "Run phalanx status --admin URL to find the node. Issue a new certificate and replace the node's file. No restart is needed."
+      - alert: PhalanxCertificateExpired
+        expr: >-
+          max by (job) (phalanx_problems{code=~"CertificateExpired|MemberCertificateExpired"}) > 0
+        labels:
+          severity: critical
+        annotations:
+          summary: "a certificate in {{ $labels.job }} has expired"
+          description: "Other members refuse all connections with its node."
+          action: "Run phalanx status --admin URL to find the node. Issue a new certificate and replace the node's file. No restart is needed."
+      - alert: PhalanxReloadFailed
+        expr: >-
+          phalanx_problems{code="ReloadFailed"} > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} failed to reload its files"
+          description: "The node keeps its previous settings, certificates and tokens. New revocations may not be in effect, and a restart may fail."
+          action: "Run phalanx status --admin URL to see the error, then correct the files and run phalanx certs reload."
       - alert: PhalanxForgeries
         expr: >-
           sum by (job, instance) (increase(phalanx_records_checked_total{result="forged"}[15m])) > 0 or sum by (job, instance) (increase(phalanx_datagrams_dropped_total{reason=~"bad_tag|replayed"}[15m])) > 100

@@ -6,23 +6,66 @@ tests:
   - name: PhalanxNodeNotReady
     interval: 1m
     input_series:
-      - series: 'phalanx_ready{job="phalanx", instance="a:9600"}'
-        values: '0x20'
+      - series: 'phalanx_problems{job="phalanx", instance="a:9600", code="AddressUnusable", severity="critical"}'
+        values: '0 0 0 1x20'
     alert_rule_test:
       - alertname: PhalanxNodeNotReady
-        eval_time: 4m
+        eval_time: 7m
         exp_alerts: []
       - alertname: PhalanxNodeNotReady
-        eval_time: 6m
+        eval_time: 9m
         exp_alerts:
           - exp_labels:
               severity: critical
-              instance: "a:9600"
               job: "phalanx"
+              instance: "a:9600"
+              code: "AddressUnusable"
             exp_annotations:
-              summary: "a:9600 cannot join its cluster"
-              description: "The node has been up for five minutes, but none of its contact points has accepted it."
-              action: "Run phalanx events --admin URL to see why each contact point failed. To test the join step by step, run phalanx doctor on the node's host with the same configuration."
+              summary: "a:9600 is not ready"
+              description: "The node has no usable address, has not been admitted, or is waiting for more members."
+              action: "Run phalanx status --admin URL for the cause. To test the join step by step, run phalanx doctor on the node's host with the same configuration."
+  - name: PhalanxNodeRefused
+    interval: 1m
+    input_series:
+      - series: 'phalanx_problems{job="phalanx", instance="a:9600", code="CertificateRevoked", severity="critical"}'
+        values: '0 0 0 1x20'
+    alert_rule_test:
+      - alertname: PhalanxNodeRefused
+        eval_time: 3m
+        exp_alerts: []
+      - alertname: PhalanxNodeRefused
+        eval_time: 5m
+        exp_alerts:
+          - exp_labels:
+              severity: critical
+              job: "phalanx"
+              instance: "a:9600"
+              code: "CertificateRevoked"
+            exp_annotations:
+              summary: "a:9600 is revoked or being refused"
+              description: "The node's certificate is revoked, or members refuse it for another reason that retrying won't fix."
+              action: "Run phalanx status --admin URL for the refusal code and its remedy."
+  - name: PhalanxNodeAlone
+    interval: 1m
+    input_series:
+      - series: 'phalanx_problems{job="phalanx", instance="a:9600", code="ContactPointsFailing", severity="warning"}'
+        values: '0 0 0 1x20'
+    alert_rule_test:
+      - alertname: PhalanxNodeAlone
+        eval_time: 12m
+        exp_alerts: []
+      - alertname: PhalanxNodeAlone
+        eval_time: 14m
+        exp_alerts:
+          - exp_labels:
+              severity: warning
+              job: "phalanx"
+              instance: "a:9600"
+              code: "ContactPointsFailing"
+            exp_annotations:
+              summary: "a:9600 cannot reach its cluster"
+              description: "The node's contact points have been failing for ten minutes."
+              action: "Run phalanx status --admin URL to see why each one failed."
   - name: PhalanxNobodyReports
     interval: 1m
     input_series:
@@ -44,51 +87,61 @@ tests:
   - name: PhalanxMemberDead
     interval: 1m
     input_series:
-      - series: 'phalanx_members{job="phalanx", instance="a:9600", state="dead"}'
+      - series: 'phalanx_problems{job="phalanx", instance="a:9600", code="MemberExited", severity="critical"}'
         values: '0 0 0 1x20'
-      - series: 'phalanx_members{job="phalanx", instance="b:9600", state="dead"}'
-        values: '0 0 0 2x20'
     alert_rule_test:
       - alertname: PhalanxMemberDead
-        eval_time: 2m
+        eval_time: 3m
         exp_alerts: []
       - alertname: PhalanxMemberDead
-        eval_time: 6m
+        eval_time: 5m
         exp_alerts:
           - exp_labels:
               severity: critical
               job: "phalanx"
+              code: "MemberExited"
             exp_annotations:
-              summary: "2 members of phalanx are dead"
-              description: "These members stopped responding without leaving the cluster."
-              action: "Find them with phalanx members and restart them. If a member is gone for good, run phalanx forget ID."
+              summary: "a member of phalanx is dead: MemberExited"
+              description: "A member exited or stopped responding without leaving the cluster. An unresponsive member may still be running."
+              action: "Run phalanx status --admin URL to find the member. If it is gone for good, run phalanx forget ID."
   - name: PhalanxMembersMissing
     interval: 1m
     input_series:
-      - series: 'phalanx_cluster_size{job="phalanx", instance="a:9600"}'
-        values: '3x30'
-      - series: 'phalanx_cluster_size{job="phalanx", instance="b:9600"}'
-        values: '3x30'
-      - series: 'phalanx_live_members{job="phalanx", instance="a:9600", role="broker"}'
-        values: '3x4 2x30'
-      - series: 'phalanx_live_members{job="phalanx", instance="b:9600", role="broker"}'
-        values: '3x4 1x30'
-      - series: 'phalanx_live_members{job="phalanx", instance="a:9600", role="gateway"}'
-        values: '5x30'
+      - series: 'phalanx_problems{job="phalanx", instance="a:9600", code="BrokersMissing", severity="critical"}'
+        values: '0 0 0 1x20'
     alert_rule_test:
       - alertname: PhalanxMembersMissing
         eval_time: 12m
         exp_alerts: []
       - alertname: PhalanxMembersMissing
-        eval_time: 20m
+        eval_time: 14m
         exp_alerts:
           - exp_labels:
               severity: critical
               job: "phalanx"
             exp_annotations:
-              summary: "phalanx has fewer live brokers than clusterSize (3)"
-              description: "No node has seen the expected number of live brokers for ten minutes. The missing brokers have died or never joined."
-              action: "Run phalanx members on each node and start any brokers that are down. If a broker is running alone, check that its contact points resolve to other members. If you have scaled down, lower clusterSize on all nodes."
+              summary: "phalanx is missing brokers"
+              description: "For ten minutes, a node has known fewer brokers than clusterSize. The rest never joined it or have been forgotten."
+              action: "Run phalanx status on each node and start any brokers that are down. If you have scaled down, lower clusterSize on all nodes."
+  - name: PhalanxBrokerLeft
+    interval: 1m
+    input_series:
+      - series: 'phalanx_problems{job="phalanx", instance="a:9600", code="BrokerLeft", severity="warning"}'
+        values: '0 0 0 1x20'
+    alert_rule_test:
+      - alertname: PhalanxBrokerLeft
+        eval_time: 12m
+        exp_alerts: []
+      - alertname: PhalanxBrokerLeft
+        eval_time: 14m
+        exp_alerts:
+          - exp_labels:
+              severity: warning
+              job: "phalanx"
+            exp_annotations:
+              summary: "a broker has left phalanx"
+              description: "A broker left gracefully, and the cluster has been smaller than clusterSize for ten minutes."
+              action: "Start the broker again or, if you have scaled down, lower clusterSize on all nodes."
   - name: PhalanxClustersApart
     interval: 1m
     input_series:
@@ -136,49 +189,46 @@ tests:
               job: "phalanx"
             exp_annotations:
               summary: "members of phalanx disagree about who is alive"
-              description: "Some nodes have seen fewer live members than the rest for five minutes, which suggests a network partition."
-              action: "Compare phalanx members across several nodes, and make sure that TCP and UDP can reach the cluster port on every node. The two sides will reconnect automatically."
+              description: "Some nodes have seen fewer live members than the rest for five minutes, as happens during a partition or when a member is locked out."
+              action: "Compare phalanx status across several nodes to find the cause."
   - name: PhalanxMemberUntrusted
     interval: 1m
     input_series:
-      - series: 'phalanx_members_untrusted{job="phalanx", instance="a:9600"}'
-        values: '0 0 1x20'
+      - series: 'phalanx_problems{job="phalanx", instance="a:9600", code="MemberDistrusted", severity="critical"}'
+        values: '0 0 0 1x20'
     alert_rule_test:
       - alertname: PhalanxMemberUntrusted
-        eval_time: 1m
+        eval_time: 3m
         exp_alerts: []
       - alertname: PhalanxMemberUntrusted
-        eval_time: 10m
+        eval_time: 5m
         exp_alerts:
           - exp_labels:
-              severity: warning
+              severity: critical
               job: "phalanx"
-              instance: "a:9600"
             exp_annotations:
-              summary: "a:9600 does not trust 1 members that its peers accept"
-              description: "This node rejects certificates that other members have accepted."
-              action: "Run phalanx doctor --admin URL to see which members distrust each other and why. Usually a node is missing a new CA."
+              summary: "a member of phalanx is locked out"
+              description: "At least one node rejects a member's certificate, for example because it is revoked, has expired or comes from an unknown CA."
+              action: "Run phalanx status --admin URL for the refusal code and its remedy. If the member was meant to go, run phalanx forget ID."
   - name: PhalanxPairsWithoutUdp
     interval: 1m
     input_series:
-      - series: 'phalanx_pairs_without_udp{job="phalanx", instance="a:9600", reason="lost"}'
-        values: '0 0 2x20'
-      - series: 'phalanx_pairs_without_udp{job="phalanx", instance="a:9600", reason="no_socket"}'
-        values: '1x20'
+      - series: 'phalanx_problems{job="phalanx", instance="a:9600", code="UdpBlocked", severity="warning"}'
+        values: '0 0 0 1x20'
     alert_rule_test:
       - alertname: PhalanxPairsWithoutUdp
-        eval_time: 1m
+        eval_time: 7m
         exp_alerts: []
       - alertname: PhalanxPairsWithoutUdp
-        eval_time: 10m
+        eval_time: 9m
         exp_alerts:
           - exp_labels:
               severity: warning
               job: "phalanx"
               instance: "a:9600"
-              reason: "lost"
+              code: "UdpBlocked"
             exp_annotations:
-              summary: "UDP is not getting through between a:9600 and 2 members"
+              summary: "UDP is not getting through between a:9600 and other members"
               description: "These members respond over TCP but not UDP, so gossip has fallen back to TCP."
               action: "Allow UDP on the cluster port in both directions. Run phalanx members to see which members are affected."
   - name: PhalanxProbesFail
@@ -270,65 +320,85 @@ tests:
             exp_annotations:
               summary: "a:9600 refused a peer or was refused: SecurityMismatch"
               description: "A connection was refused in the last ten minutes."
-              action: "See the dashboard or GET /refusals for the peer, the reason and the remedy. Either one of your nodes is misconfigured or an unknown peer tried to connect."
+              action: "See the dashboard or GET /refusals for the peer, the reason and the remedy. Either one of your nodes is misconfigured or revoked, or an unknown peer tried to connect."
   - name: PhalanxCertificateExpires
     interval: 1m
     input_series:
-      - series: 'phalanx_certificate_expiry_seconds{job="phalanx", instance="a:9600", certificate="own"}'
-        values: '1296000x10000'
-      - series: 'phalanx_certificate_renew_by_seconds{job="phalanx", instance="a:9600", certificate="own"}'
-        values: '86400x10000'
-      # A one-day certificate that is always renewed on time.
-      - series: 'phalanx_certificate_expiry_seconds{job="phalanx", instance="b:9600", certificate="own"}'
-        values: '86400+60x10000'
-      - series: 'phalanx_certificate_renew_by_seconds{job="phalanx", instance="b:9600", certificate="own"}'
-        values: '64800+60x10000'
+      - series: 'phalanx_problems{job="phalanx", instance="a:9600", code="RenewalOverdue", severity="warning"}'
+        values: '0 0 0 1x20'
     alert_rule_test:
       - alertname: PhalanxCertificateExpires
-        eval_time: 12h
+        eval_time: 7m
         exp_alerts: []
       - alertname: PhalanxCertificateExpires
-        eval_time: 30h
+        eval_time: 9m
         exp_alerts:
           - exp_labels:
               severity: warning
               job: "phalanx"
-              instance: "a:9600"
-              certificate: "own"
             exp_annotations:
-              summary: "the certificate for a:9600 expires in 13d 18h 0m 0s"
-              description: "Once the certificate expires, other members will refuse all connections with this node."
-              action: "Issue a new certificate, confirm with phalanx certs check that all members would trust it, and replace the node's file. No restart is needed."
+              summary: "a certificate in phalanx is overdue for renewal"
+              description: "Once the certificate expires, other members will refuse all connections with its node."
+              action: "Run phalanx status --admin URL to find the node. Issue a new certificate, confirm with phalanx certs check that all members would trust it, and replace the node's file. No restart is needed."
   - name: PhalanxCertificateExpiresNow
     interval: 1m
     input_series:
-      - series: 'phalanx_certificate_expiry_seconds{job="phalanx", instance="a:9600", certificate="own"}'
-        values: '864000x10000'
-      - series: 'phalanx_certificate_expiry_seconds{job="phalanx", instance="a:9600", certificate="soonest"}'
-        values: '345600x10000'
-      - series: 'phalanx_certificate_renew_by_seconds{job="phalanx", instance="a:9600", certificate="own"}'
-        values: '648000x10000'
-      - series: 'phalanx_certificate_renew_by_seconds{job="phalanx", instance="a:9600", certificate="soonest"}'
-        values: '-691200x10000'
-      # A one-day certificate that is always renewed on time.
-      - series: 'phalanx_certificate_expiry_seconds{job="phalanx", instance="b:9600", certificate="own"}'
-        values: '86400+60x10000'
-      - series: 'phalanx_certificate_renew_by_seconds{job="phalanx", instance="b:9600", certificate="own"}'
-        values: '64800+60x10000'
+      - series: 'phalanx_problems{job="phalanx", instance="a:9600", code="CertificateExpiring", severity="critical"}'
+        values: '0 0 0 1x20'
     alert_rule_test:
       - alertname: PhalanxCertificateExpiresNow
-        eval_time: 12h
+        eval_time: 2m
         exp_alerts: []
       - alertname: PhalanxCertificateExpiresNow
-        eval_time: 30h
+        eval_time: 4m
         exp_alerts:
           - exp_labels:
               severity: critical
               job: "phalanx"
             exp_annotations:
-              summary: "a certificate in phalanx expires in 2d 18h 0m 0s"
+              summary: "a certificate in phalanx is about to expire"
               description: "Renewal is overdue, and less than a quarter of the time between the renew-by time and expiry remains."
-              action: "Find the certificate on the dashboard, which sorts them by expiry. Issue a new one and replace the node's file. No restart is needed."
+              action: "Run phalanx status --admin URL to find the node. Issue a new certificate and replace the node's file. No restart is needed."
+  - name: PhalanxCertificateExpired
+    interval: 1m
+    input_series:
+      - series: 'phalanx_problems{job="phalanx", instance="a:9600", code="CertificateExpired", severity="critical"}'
+        values: '0 0 0 1x20'
+    alert_rule_test:
+      - alertname: PhalanxCertificateExpired
+        eval_time: 2m
+        exp_alerts: []
+      - alertname: PhalanxCertificateExpired
+        eval_time: 4m
+        exp_alerts:
+          - exp_labels:
+              severity: critical
+              job: "phalanx"
+            exp_annotations:
+              summary: "a certificate in phalanx has expired"
+              description: "Other members refuse all connections with its node."
+              action: "Run phalanx status --admin URL to find the node. Issue a new certificate and replace the node's file. No restart is needed."
+  - name: PhalanxReloadFailed
+    interval: 1m
+    input_series:
+      - series: 'phalanx_problems{job="phalanx", instance="a:9600", code="ReloadFailed", severity="warning"}'
+        values: '0 0 0 1x20'
+    alert_rule_test:
+      - alertname: PhalanxReloadFailed
+        eval_time: 7m
+        exp_alerts: []
+      - alertname: PhalanxReloadFailed
+        eval_time: 9m
+        exp_alerts:
+          - exp_labels:
+              severity: warning
+              job: "phalanx"
+              instance: "a:9600"
+              code: "ReloadFailed"
+            exp_annotations:
+              summary: "a:9600 failed to reload its files"
+              description: "The node keeps its previous settings, certificates and tokens. New revocations may not be in effect, and a restart may fail."
+              action: "Run phalanx status --admin URL to see the error, then correct the files and run phalanx certs reload."
   - name: PhalanxForgeries
     interval: 1m
     input_series:
@@ -370,44 +440,65 @@ tests:
               description: "More than 20 requests in the last ten minutes had a missing or invalid token, an unrecognised host name or a foreign origin."
               action: "This is usually a scraper with an outdated token. If the requests aren't yours, block access to the management port."
   - name: PhalanxNodeCutOff
-    interval: 30s
+    interval: 1m
     input_series:
-      - series: 'phalanx_quorum{job="phalanx", instance="a:9600"}'
-        values: '-1x2 1x5 0x10'
-      - series: 'phalanx_quorum{job="phalanx", instance="b:9600"}'
-        values: '1x20'
+      - series: 'phalanx_problems{job="phalanx", instance="a:9600", code="CutOff", severity="critical"}'
+        values: '0 0 0 1x20'
     alert_rule_test:
       - alertname: PhalanxNodeCutOff
-        eval_time: 4m
+        eval_time: 3m
         exp_alerts: []
       - alertname: PhalanxNodeCutOff
-        eval_time: 7m
+        eval_time: 5m
         exp_alerts:
           - exp_labels:
               severity: critical
               job: "phalanx"
               instance: "a:9600"
+              code: "CutOff"
             exp_annotations:
-              summary: "a:9600 is cut off from the majority"
+              summary: "a:9600 may be cut off"
+              description: "The node cannot reach much of its cluster, which may be running without it."
+              action: "Check this node's own network and firewall first, then compare with phalanx status on another node."
+  - name: PhalanxNoQuorum
+    interval: 1m
+    input_series:
+      - series: 'phalanx_problems{job="phalanx", instance="a:9600", code="NoQuorum", severity="critical"}'
+        values: '0 0 0 1x20'
+    alert_rule_test:
+      - alertname: PhalanxNoQuorum
+        eval_time: 3m
+        exp_alerts: []
+      - alertname: PhalanxNoQuorum
+        eval_time: 5m
+        exp_alerts:
+          - exp_labels:
+              severity: critical
+              job: "phalanx"
+              instance: "a:9600"
+              code: "NoQuorum"
+            exp_annotations:
+              summary: "a:9600 has no quorum"
               description: "The node has been without quorum for a minute, so any work that requires quorum has stopped on it."
-              action: "Run phalanx members --admin URL to see how many voters are responding and which members are dead. Restart any that are down, and make sure that TCP and UDP can reach the cluster port on every node."
+              action: "Run phalanx status --admin URL for the cause."
   - name: PhalanxVotersDiffer
     interval: 1m
     input_series:
-      - series: 'phalanx_voter_mismatches{job="phalanx", instance="a:9600"}'
-        values: '1x20'
+      - series: 'phalanx_problems{job="phalanx", instance="a:9600", code="VotersDiffer", severity="warning"}'
+        values: '0 0 0 1x20'
     alert_rule_test:
       - alertname: PhalanxVotersDiffer
-        eval_time: 10m
+        eval_time: 17m
         exp_alerts: []
       - alertname: PhalanxVotersDiffer
-        eval_time: 16m
+        eval_time: 19m
         exp_alerts:
           - exp_labels:
               severity: warning
               job: "phalanx"
               instance: "a:9600"
+              code: "VotersDiffer"
             exp_annotations:
               summary: "a:9600 disagrees with other members about the voter list"
               description: "Both sides of a partition could claim quorum."
-              action: "Run phalanx doctor --admin URL to find the mismatched members, then set the same clusterSize or voters on every node."
+              action: "Run phalanx status --admin URL to find the mismatched members, then set the same clusterSize or voters on every node."

@@ -81,7 +81,6 @@ pub(super) async fn topology(State(context): State<Arc<AdminState>>) -> Json<Top
         cluster: admin.cluster().into(),
         quorum: quorum(&admin),
         cluster_size: context.config.settings().cluster_size(),
-        contact_failures: admin.contact_failures(),
         links: links.collect(),
         suspicions: suspicions.map(SuspicionView::from).collect(),
         members: MemberView::all(&members),

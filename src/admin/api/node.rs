@@ -1,4 +1,4 @@
-//! Handlers for health probes, settings, metrics and leaving.
+//! Handlers for health probes, problems, settings, metrics and leaving.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,8 +12,8 @@ use tokio::time::timeout;
 use crate::LEAVE_TIMEOUT;
 use crate::context::AdminState;
 use crate::metrics;
-use crate::responses::SettingView;
-use phalanx_node::AdminHandle;
+use crate::responses::{DiagnosisView, SettingView};
+use phalanx_node::{AdminHandle, Diagnosis};
 
 /// How long the event loop has to respond before the node is considered unhealthy.
 const HEALTH_TIMEOUT: Duration = Duration::from_secs(3);
@@ -49,6 +49,10 @@ pub(super) async fn ready(State(context): State<Arc<AdminState>>) -> StatusCode 
 /// Returns whether a future is immediately ready.
 async fn is_done(future: impl Future) -> bool {
     timeout(Duration::ZERO, future).await.is_ok()
+}
+
+pub(super) async fn problems(State(context): State<Arc<AdminState>>) -> Json<DiagnosisView> {
+    Json(Diagnosis::of(&context.node).into())
 }
 
 pub(super) async fn config(State(context): State<Arc<AdminState>>) -> Json<Vec<SettingView>> {

@@ -54,8 +54,12 @@ pub struct EventView {
     pub text: String,
     /// The affected member.
     pub member: Option<String>,
-    /// The member that reported the suspicion or death.
+    /// The member that raised the suspicion.
     pub by: Option<String>,
+    /// For deaths, `unresponsive`, `process_exited`, `replaced` or `distrusted`.
+    pub death_cause: Option<String>,
+    /// For pauses, how long the node was paused, in milliseconds.
+    pub duration_millis: Option<u64>,
     /// The member's or peer's address.
     #[cfg_attr(test, schemars(with = "Option<String>"))]
     pub address: Option<SocketAddr>,
@@ -63,7 +67,7 @@ pub struct EventView {
     pub generation: Option<u64>,
     /// The member's incarnation within its generation.
     pub incarnation: Option<u32>,
-    /// The refusal code, if the event is a refusal or one caused the node to stop.
+    /// The refusal code, if the event is a refusal or one caused a death or stop.
     #[cfg_attr(test, schemars(with = "Option<String>"))]
     pub code: Option<RefusalCode>,
     /// Why the contact point failed to dial back.
@@ -95,6 +99,10 @@ impl EventView {
             text,
             member: details.member.map(ToString::to_string),
             by: details.by.map(ToString::to_string),
+            death_cause: details.death_cause.map(|cause| cause.as_str().to_owned()),
+            duration_millis: details
+                .duration
+                .and_then(|it| it.as_millis().try_into().ok()),
             address: details.addr.or(details.peer),
             generation: details.generation.map(Generation::get),
             incarnation: details.incarnation.map(Incarnation::get),

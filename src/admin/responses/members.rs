@@ -7,8 +7,10 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use phalanx_gossip::event::DeathCause;
 use phalanx_gossip::member::{ClusterInfo, MemberId, MemberState, Role};
 use phalanx_gossip::swim::Member;
+use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_node::ConnectionInfo;
 use phalanx_node::transport::tls::parameters::TlsParameters;
 use phalanx_protocol::membership::{PeerProbeStats, QuorumCount, QuorumStatus};
@@ -29,6 +31,8 @@ pub struct MemberView {
     /// `alive`, `suspect`, `dead` or `left`.
     #[cfg_attr(test, schemars(with = "String"))]
     pub state: MemberState,
+    /// Why the member was declared dead, or null in any other state.
+    pub death: Option<DeathView>,
     /// When the member entered this state, in UTC (RFC 3339).
     #[cfg_attr(test, schemars(with = "String"))]
     pub since: UtcDateTime,
@@ -57,6 +61,19 @@ pub struct MemberView {
     /// `/members`.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub voter_mismatches: BTreeMap<String, Vec<String>>,
+}
+
+/// Why the responding node declared a member dead.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub struct DeathView {
+    /// `unresponsive`, `process_exited` or `distrusted`.
+    pub cause: String,
+    /// The refusal code, if the member was distrusted.
+    #[cfg_attr(test, schemars(with = "Option<String>"))]
+    pub code: Option<RefusalCode>,
+    /// A short, human-readable description.
+    pub text: String,
 }
 
 /// A node's quorum status.
@@ -98,10 +115,6 @@ pub struct TopologyView {
     pub quorum: Option<QuorumView>,
     /// The expected number of brokers (`clusterSize`), or null on a gateway that doesn't set it.
     pub cluster_size: Option<u32>,
-    /// Why each contact point is failing, keyed by address or unresolved name. Only present while
-    /// the node is alone.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub contact_failures: BTreeMap<String, String>,
     /// The same as `/members`.
     pub members: Vec<MemberView>,
     /// Connections and probe results for every other live member, ordered by id.
@@ -193,6 +206,7 @@ impl MemberView {
             is_self,
             role: record.role,
             state: member.state(),
+            death: member.death_cause().map(DeathView::from),
             since: UtcDateTime(since),
             address: record.addr,
             generation: record.generation.get(),
@@ -210,6 +224,16 @@ impl MemberView {
     pub(crate) fn all(members: &[Member]) -> Vec<Self> {
         let view = |(index, member)| Self::new(member, index == 0);
         members.iter().enumerate().map(view).collect()
+    }
+}
+
+impl From<DeathCause> for DeathView {
+    fn from(cause: DeathCause) -> Self {
+        Self {
+            cause: cause.as_str().to_owned(),
+            code: cause.code(),
+            text: cause.to_string(),
+        }
     }
 }
 

@@ -32,7 +32,7 @@ pub struct RefusalView {
     pub last_correlation: Option<String>,
 }
 
-/// A member that peers have accepted but the responding node does not trust.
+/// A member whose certificate the responding node rejects.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct UntrustedMemberView {

@@ -304,6 +304,9 @@ fn note(topology: &TopologyView, member: &MemberView) -> String {
     let note = match member {
         MemberView { is_self: true, .. } => "this node",
         MemberView {
+            death: Some(death), ..
+        } => &death.text,
+        MemberView {
             udp_unreachable: true,
             ..
         } => "not reachable over UDP",

@@ -21,6 +21,7 @@ use crate::error::ReloadError;
 use crate::runtime::clock::NodeClock;
 use crate::security::rotation::CertRotation;
 use crate::state::command::{ReloadRequest, TrustOverlap};
+use crate::state::incidents::ReloadTarget;
 use crate::state::shared::NodeState;
 use crate::transport::signed_identity;
 use phalanx_gossip::wire::refusal::RefusalCode;
@@ -75,6 +76,7 @@ impl CertReloader {
                     if hash == self.loaded {
                         changing = None;
                         if last_failure.take().is_some() {
+                            self.shared.record_reload(ReloadTarget::Certificates, Ok(()));
                             tracing::info!("certificate files are valid again and match the \
                                 certificates in use");
                         }
@@ -99,6 +101,7 @@ impl CertReloader {
             };
             changing = None;
             let reply = request.reply;
+            let has_settings = request.options.is_some();
             let options = request
                 .options
                 .map_or_else(|| self.options.clone(), |options| *options);
@@ -110,8 +113,22 @@ impl CertReloader {
                 Ok(()) => {
                     (self.options, self.loaded) = (options, hash);
                     last_failure = None;
+                    self.shared
+                        .record_reload(ReloadTarget::Certificates, Ok(()));
+                    if has_settings {
+                        self.shared
+                            .record_reload(ReloadTarget::Configuration, Ok(()));
+                    }
                 }
                 Err(error) => {
+                    // Rejected settings are discarded, so polling the files can't clear that failure.
+                    if options != self.options {
+                        self.shared
+                            .record_reload(ReloadTarget::Configuration, Err(error));
+                    } else if hash != self.loaded || matches!(error, ReloadError::Load(_)) {
+                        self.shared
+                            .record_reload(ReloadTarget::Certificates, Err(error));
+                    }
                     // Invalid files are retried at every check, since they can become valid without
                     // changing. Log the error once per edit, which may have been a revocation.
                     let error = WithRemedy(error).to_string();

@@ -141,7 +141,8 @@ impl Driver {
         let core = self.shared.core();
         let waiting = core.certificates().pending();
         let state = waiting.map(|waiting| (waiting.leaf, waiting.rounds));
-        let is_checked = state.is_none_or(|(_, rounds)| rounds > 0);
+        let is_checked =
+            state.is_none_or(|(_, rounds)| rounds > 0) && !core.certificates().is_verifying();
         if state == self.renewal.reported && (self.renewal.callers.is_empty() || !is_checked) {
             return;
         }
@@ -165,6 +166,7 @@ impl Driver {
         waiting: Option<&PendingCertificate>,
         before: [u8; 32],
     ) -> ReloadOutcome {
+        let distrusted = self.shared.core().certificates().distrusted();
         let guard = self.shared.rotation();
         let rotation = guard
             .as_ref()
@@ -180,6 +182,7 @@ impl Driver {
                 .map(|waiting| waiting.rejected_by.keys().cloned().collect())
                 .unwrap_or_default(),
             deadline: waiting.map(|waiting| waiting.latest),
+            distrusted,
         }
     }
 }

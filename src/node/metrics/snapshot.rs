@@ -1,9 +1,11 @@
 //! Captures the data for all metrics in one go.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crate::api::admin::{AdminHandle, NodeStats};
 use crate::api::node::Node;
+use crate::diagnosis::Diagnosis;
 use crate::security::expiry::CertificateStatus;
 use crate::telemetry::handshake_stats::HandshakeCount;
 use phalanx_gossip::member::ClusterOrigin;
@@ -14,6 +16,8 @@ use phalanx_protocol::membership::{QuorumCount, RefusalStats};
 #[derive(Debug)]
 pub struct MetricsSnapshot {
     pub(super) members: Arc<[Member]>,
+    pub(super) deaths: BTreeMap<&'static str, u64>,
+    pub(super) diagnosis: Diagnosis,
     pub(super) stats: NodeStats,
     pub(super) handshakes: Vec<HandshakeCount>,
     pub(super) refusals: Vec<RefusalStats>,
@@ -28,8 +32,11 @@ pub struct MetricsSnapshot {
 impl MetricsSnapshot {
     pub(super) fn capture(node: &Node) -> Self {
         let admin = AdminHandle::new(node);
+        let deaths = node.shared.incidents.lock().deaths.clone();
         Self {
             members: node.members(),
+            deaths,
+            diagnosis: Diagnosis::of(node),
             stats: admin.stats(),
             handshakes: admin.handshakes(),
             refusals: admin.refusals(),

@@ -13,7 +13,7 @@ use tokio::time::timeout;
 use zeroize::Zeroizing;
 
 use phalanx_protocol::crypto::{JoinToken, TOKEN_LEN_MAX, TokenError};
-use phalanx_time::WithRemedy;
+use phalanx_time::{Remedy, WithRemedy};
 use phalanx_trust::Secret;
 
 /// The maximum number of bytes to read from a token file, enough for two tokens and some comments.
@@ -118,7 +118,7 @@ impl JoinTokenSource {
     }
 
     /// Rereads the token file every `interval` and whenever `signal` is notified, passing each new
-    /// token to `apply`.
+    /// token to `apply` and the result of every read to `report`.
     ///
     /// If the file is invalid, the previous token stays in effect. Pipes aren't watched, since they
     /// can only be read once.
@@ -130,6 +130,7 @@ impl JoinTokenSource {
         interval: Duration,
         signal: Arc<Notify>,
         apply: impl Fn(JoinToken),
+        report: impl Fn(Result<(), &dyn Remedy>),
     ) {
         let mut last = Ok(current);
         // The file may briefly be missing while it is being replaced.
@@ -144,6 +145,7 @@ impl JoinTokenSource {
             let Ok(read) = spawn_blocking(move || source.read()).await else {
                 return;
             };
+            report(read.as_ref().map(drop).map_err(|error| error as _));
             let read = read.map_err(|error| WithRemedy(&error).to_string());
             if read == last {
                 continue;

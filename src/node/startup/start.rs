@@ -23,6 +23,7 @@ use crate::runtime::clock::NodeClock;
 use crate::runtime::listen_addr;
 use crate::runtime::traits::{NodeChange, NodeControl, NodeRuntime};
 use crate::security::rotation::CertRotation;
+use crate::state::incidents::ReloadTarget;
 #[cfg(not(feature = "messaging"))]
 use crate::state::message_layer::NoMessaging;
 use crate::state::shared::NodeState;
@@ -246,7 +247,7 @@ pub(crate) async fn start<T>(
 /// Builds a node from its resources. Nothing happens until the returned driver is run.
 pub(crate) fn assemble(config: &NodeConfig, resources: BoundSockets) -> (Node, Driver) {
     let late_threshold = config.membership.probe_interval / 4;
-    let cluster_size = config.cluster_size;
+    let cluster_size = config.cluster_size.max(config.ready_members);
     let reload_interval = config.reload_interval;
     let trust_overlap = config.trust_overlap;
     let files = config.tls_config().cloned();
@@ -305,6 +306,7 @@ pub(crate) fn assemble(config: &NodeConfig, resources: BoundSockets) -> (Node, D
         internal_sender,
     );
     shared.reloads = files.is_some().then_some(reloads);
+    shared.cluster_size = config.cluster_size;
     let shared = Arc::new(shared);
     *shared.rotation() = tls.map(CertRotation::new);
     let reloader = files.map(|options| CertReloader {
@@ -328,7 +330,15 @@ pub(crate) fn assemble(config: &NodeConfig, resources: BoundSockets) -> (Node, D
             node.core()
                 .handle_environment_change(node.clock.now(), changed);
         };
-        background.spawn(source.watch("the join token", current, reload_interval, signal, apply));
+        let node = Arc::clone(&shared);
+        background.spawn(source.watch(
+            "the join token",
+            current,
+            reload_interval,
+            signal,
+            apply,
+            move |result| node.record_reload(ReloadTarget::JoinToken, result),
+        ));
     }
     let (sender, commands) = mpsc::channel(COMMANDS_MAX);
     let driver = Driver::new(DriverSetup {

@@ -1,11 +1,13 @@
 //! The commands that handles send to the driver and to the certificate reloader.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use tokio::sync::oneshot;
 
 use crate::error::ReloadError;
 use phalanx_gossip::member::MemberId;
+use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_protocol::membership::{
     BarrierOutcome, ConnectivityCheckError, Membership, PeerCheckReport, PropagationBarrier,
 };
@@ -73,6 +75,8 @@ pub struct ReloadOutcome {
     /// When the node will switch to the new certificate even if members still reject it. Only set
     /// while the node is waiting for members.
     pub deadline: Option<Timestamp>,
+    /// The members that are now locked out, whether by this reload or earlier, and why.
+    pub distrusted: BTreeMap<MemberId, RefusalCode>,
 }
 
 pub(crate) type ReloadReplySender = oneshot::Sender<Result<ReloadOutcome, ReloadError>>;

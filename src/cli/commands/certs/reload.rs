@@ -50,7 +50,7 @@ fn human(reload: &ReloadView) -> String {
     };
     let state = match (&reload.activates_by, reload.renewed) {
         (_, true) => "new certificate activated".to_owned(),
-        (None, false) => "certificate unchanged".to_owned(),
+        (None, false) => "files reloaded, presenting the same certificate".to_owned(),
         (Some(latest), false) => {
             format!(
                 "new certificate pending (waiting for {waits_for} until {latest} at the latest)"
@@ -72,6 +72,9 @@ fn human(reload: &ReloadView) -> String {
         _ => "configuration reloaded; this node has no certificates because TLS is disabled"
             .to_owned(),
     };
+    for (member, code) in &reload.distrusted {
+        text += &format!("\nmember {member} is locked out: {code}");
+    }
     for (heading, settings) in [
         ("settings applied", &reload.applied),
         ("settings that need a restart", &reload.needs_restart),

@@ -1,5 +1,6 @@
 //! Tests `phalanx status` and the filters for `phalanx members`.
 
+use std::fs;
 use std::time::Duration;
 
 use phalanx_trust::DevCertificates;
@@ -9,7 +10,7 @@ use crate::cli::admin::http_api::run;
 use crate::cli::fixture::{
     BrokerFixture, BrokerSecurity, TIMEOUT, all_but, phalanx, wait_for_view,
 };
-use crate::support::{now, wait_until};
+use crate::support::{ChildProcess, now, wait_until};
 use crate::tls::openssl_recipes::NodeCertFiles;
 
 /// Runs a command against a broker and returns its exit code and stdout.
@@ -32,21 +33,21 @@ fn status_fails_while_member_is_dead() {
     let fixture = BrokerFixture::new(3);
     let mut brokers = fixture.start_cluster(&fixture.certificates());
     let healthy = wait_for_status(&fixture, 0, "3 of 3 alive");
-    assert_eq!(healthy.lines().count(), 5, "{healthy}");
-    assert!(healthy.contains("days left: 29"), "{healthy}");
+    assert!(healthy.contains("no problems detected"), "{healthy}");
 
     drop(brokers.pop());
-    let out = wait_for_status(&fixture, 1, "FAIL  2 of 3 alive; member 2 is dead");
-    assert!(
-        out.contains("FAIL  zeebe-cluster has 2 of 3 brokers"),
-        "{out}"
-    );
+    let out = wait_for_status(&fixture, 1, "critical  MemberExited: member 2 exited");
+    assert!(out.contains("2 of 3 alive"), "{out}");
+    let (_, members) = ask(&fixture, 0, "members");
+    assert!(members.contains("process exited"), "{members}");
+    let (_, out) = ask(&fixture, 0, "status");
     assert!(!out.contains("3 of 3 voters"), "{out}");
     drop(brokers.pop());
-    wait_for_status(&fixture, 1, "quorum       FAIL");
+    wait_for_status(&fixture, 1, "NoQuorum");
     let (code, out) = ask(&fixture, 0, "status -o json");
     let report: Value = serde_json::from_str(&out).unwrap();
     assert_eq!((code, &report["ok"]), (Some(1), &json!(false)));
+    assert_eq!(report["problems"][0]["code"], "NoQuorum");
 }
 
 #[test]
@@ -55,7 +56,7 @@ fn status_counts_broker_that_never_joined() {
     let _broker = fixture.start(0, &BrokerSecurity::Plain);
     let out = wait_for_status(&fixture, 1, "in the minority: 1 of 2 voters responding");
     assert!(
-        out.contains("FAIL  1 of 2 alive; 1 broker is missing"),
+        out.contains("BrokersMissing: this node knows only 1 of 2 brokers"),
         "{out}"
     );
 }
@@ -70,10 +71,13 @@ fn status_warns_until_contact_point_responds() {
     };
     let broker = start(0, &[0, 1]);
     let contact = format!("127.0.0.1:{}", fixture.port(1));
-    let warning = format!("WARN  cannot reach the cluster through any contact point; {contact}: ");
+    let warning = format!("cannot reach the cluster through any contact point; {contact}: ");
     let out = wait_for_status(&fixture, 1, &warning);
-    assert!(out.contains("refused") && !out.contains("FAIL"), "{out}");
-    assert_eq!(out.lines().last().unwrap().matches(';').count(), 1, "{out}");
+    assert!(
+        out.contains("refused") && !out.contains("critical"),
+        "{out}"
+    );
+    assert_eq!(out.matches(';').count(), 1, "{out}");
     broker
         .process
         .wait_for_stderr(&format!("keep trying contact_points=\"{contact}: "));
@@ -91,7 +95,40 @@ fn status_accepts_node_that_is_its_only_contact_point() {
     let fixture = BrokerFixture::new(1);
     let _broker = fixture.start_with(0, &BrokerSecurity::Plain, &[0]);
     let out = wait_for_status(&fixture, 0, "1 of 1 alive");
-    assert!(!out.contains("WARN"), "{out}");
+    assert!(!out.contains("warning"), "{out}");
+}
+
+#[test]
+fn status_reports_failed_reloads_until_repaired() {
+    let fixture = BrokerFixture::new(1);
+    let [config, token] = ["phalanx.yaml", "token"].map(|name| fixture.directory().join(name));
+    let settings = format!("zeebe.broker.cluster.tokenFile: {}\n", token.display());
+    fs::write(&config, &settings).unwrap();
+    fs::write(&token, "5f0c1b7e9a3d4c28b6e1").unwrap();
+    let variables = fixture.variables(0, &fixture.certificates()[0], &[0]);
+    let mut command = phalanx(&variables);
+    command.args(["broker", "--config"]).arg(&config);
+    let _broker = ChildProcess::spawn("broker", &mut command, fixture.directory());
+    wait_for_status(&fixture, 0, "no problems");
+
+    let missing_file = settings + "zeebe.broker.network.security.revokedCertificatesPath: absent";
+    for (file, invalid, target) in [
+        (&config, "zeebe: [", "the configuration"),
+        (&config, &missing_file, "the configuration"),
+        (&token, "", "the join token"),
+    ] {
+        let valid = fs::read(file).unwrap();
+        fs::write(file, invalid).unwrap();
+        ask(&fixture, 0, "certs reload");
+        let text = format!("failed to reload {target}");
+        wait_for_status(&fixture, 1, &format!("ReloadFailed: {text}"));
+        let (_, events) = ask(&fixture, 0, "events");
+        assert!(events.contains(&text), "{events}");
+
+        fs::write(file, valid).unwrap();
+        ask(&fixture, 0, "certs reload");
+        wait_for_status(&fixture, 0, "no problems");
+    }
 }
 
 #[test]
@@ -111,7 +148,7 @@ fn metadata_change_keeps_own_since() {
 #[test]
 fn status_fails_only_after_renew_by_time() {
     let hour = Duration::from_secs(3_600);
-    for (age, code, words) in [(0, 0, "certificate  ok"), (20, 1, "renewal overdue")] {
+    for (age, code, words) in [(0, 0, "no problems"), (20, 1, "RenewalOverdue")] {
         let fixture = BrokerFixture::new(1);
         let ca = DevCertificates::with_lifetime(24 * hour, now() - age * hour).unwrap();
         let files = ca.write_node(fixture.directory(), "node").unwrap();
@@ -129,7 +166,7 @@ fn status_fails_only_after_renew_by_time() {
 fn status_and_doctor_use_admin_variable() {
     let fixture = BrokerFixture::new(2);
     let _brokers = fixture.start_cluster(&[BrokerSecurity::Plain, BrokerSecurity::Plain]);
-    wait_for_status(&fixture, 0, "none (TLS is disabled)");
+    wait_for_status(&fixture, 0, "no problems");
     let by_flag = format!("doctor -o json --admin 127.0.0.1:{}", fixture.admin_port(0));
     assert_eq!(
         ask(&fixture, 0, "doctor -o json"),

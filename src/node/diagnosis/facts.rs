@@ -1,0 +1,110 @@
+//! Copies what the diagnosis needs, so that the rules run without holding any locks.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use crate::api::admin::AdminHandle;
+use crate::api::node::Node;
+use crate::telemetry::isolation::ContactFailures;
+use phalanx_gossip::member::{MemberId, MemberState, Role};
+use phalanx_gossip::swim::Member;
+use phalanx_gossip::wire::refusal::RefusalCode;
+use phalanx_protocol::membership::QuorumCount;
+use phalanx_time::Timestamp;
+
+pub(super) struct Facts {
+    pub(super) wall_time: Timestamp,
+    /// Every known member, starting with this node.
+    pub(super) members: Arc<[Member]>,
+    pub(super) cluster_size: usize,
+    pub(super) quorum: Option<QuorumCount>,
+    pub(super) voter_mismatches: Vec<MemberId>,
+    /// Whether the state machine is ready, regardless of the certificate.
+    pub(super) is_ready: bool,
+    pub(super) has_address: bool,
+    pub(super) is_udp_blocked: bool,
+    pub(super) has_tls: bool,
+    pub(super) is_expired: bool,
+    /// Whether this node's own revocation file lists it.
+    pub(super) is_revoked: bool,
+    /// The live members' certificates, including this node's.
+    pub(super) certificates: Vec<Validity>,
+    pub(super) distrusted: BTreeMap<MemberId, RefusalCode>,
+    pub(super) refused_by: BTreeMap<MemberId, RefusalCode>,
+    pub(super) contact_failures: ContactFailures,
+    pub(super) failed_reloads: Vec<String>,
+}
+
+pub(super) struct Validity {
+    pub(super) member: MemberId,
+    pub(super) renew_by: Timestamp,
+    pub(super) not_after: Timestamp,
+}
+
+impl Facts {
+    pub(super) fn capture(node: &Node) -> Self {
+        let shared = &node.shared;
+        let is_expired = AdminHandle::new(node).is_certificate_expired();
+        let tls = shared.tls();
+        let is_revoked = tls
+            .as_ref()
+            .is_some_and(|tls| tls.check_not_revoked().is_err());
+        let own = tls.as_ref().map(|tls| Validity {
+            member: shared.id.clone(),
+            renew_by: tls.renew_by(),
+            not_after: tls.path_not_after(),
+        });
+        let core = shared.core();
+        let incidents = shared.incidents.lock();
+        let others = core.certificates().live().map(|identity| Validity {
+            member: identity.claims().id.clone(),
+            renew_by: identity.renew_by(),
+            not_after: identity.not_after(),
+        });
+        Self {
+            wall_time: shared.clock.wall(),
+            members: shared.snapshot(&core),
+            cluster_size: shared.cluster_size,
+            quorum: core.quorum().count(shared.clock.now()),
+            voter_mismatches: core
+                .quorum()
+                .mismatches()
+                .map(|it| it.member.clone())
+                .collect(),
+            is_ready: core.discovery().is_ready(),
+            has_address: core.discovery().has_address(),
+            is_udp_blocked: core.swim().view().is_udp_blocked(),
+            has_tls: tls.is_some(),
+            is_expired,
+            is_revoked,
+            certificates: own.into_iter().chain(others).collect(),
+            distrusted: core.certificates().distrusted(),
+            refused_by: incidents.refused_by(),
+            contact_failures: shared.contact_failures.lock().clone(),
+            failed_reloads: incidents.failed_reloads.values().cloned().collect(),
+        }
+    }
+
+    pub(super) fn local(&self) -> &Member {
+        &self.members[0]
+    }
+
+    pub(super) fn count(&self, filter: impl Fn(&Member) -> bool) -> usize {
+        self.members.iter().filter(|member| filter(member)).count()
+    }
+
+    pub(super) fn ids(&self, filter: impl Fn(&Member) -> bool) -> Vec<MemberId> {
+        let members = self.members.iter().filter(|member| filter(member));
+        members.map(|member| member.id().clone()).collect()
+    }
+
+    /// Returns how many of the expected brokers have left or are unknown. The default size of 1
+    /// sets no expectation, since gateways have it too.
+    pub(super) fn absent_brokers(&self) -> usize {
+        if self.cluster_size <= 1 {
+            return 0;
+        }
+        let present = self.count(|it| it.role() == Role::Broker && it.state() != MemberState::Left);
+        self.cluster_size.saturating_sub(present)
+    }
+}

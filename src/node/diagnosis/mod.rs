@@ -1,0 +1,379 @@
+//! Works out what is wrong with a node and its cluster.
+//!
+//! This is the only place that judges a node's health. The management API, `phalanx status`, the
+//! dashboard and the `phalanx_problems` metric all display the resulting [`Diagnosis`].
+//!
+//! A problem describes the present, so it clears as soon as the node sees its cause go away. When
+//! the fault is likely to be this node's, the members that it can no longer reach aren't blamed.
+
+mod facts;
+mod problem;
+
+use std::collections::BTreeMap;
+
+use crate::api::node::Node;
+use facts::{Facts, Validity};
+use phalanx_gossip::event::DeathCause;
+use phalanx_gossip::member::{MemberId, MemberState, Role};
+use phalanx_gossip::swim::Member;
+use phalanx_gossip::wire::refusal::RefusalCode;
+use phalanx_protocol::membership::QuorumStatus;
+use phalanx_time::UtcDateTime;
+use problem::abbreviate;
+pub use problem::{Problem, ProblemCode, ProblemSeverity};
+
+const RENEW: &str = "issue a new certificate and replace the files; no restart is needed";
+const FORGET: &str = "If a member is gone for good, run `phalanx forget ID`";
+
+/// A node's assessment of itself and its cluster.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Diagnosis {
+    /// How many members this node sees as alive, including itself.
+    pub alive: usize,
+    /// How many members should be alive: all that haven't left, plus any further brokers that
+    /// `cluster_size` calls for.
+    pub expected: usize,
+    /// The current problems, sorted by code. A healthy cluster has none.
+    pub problems: Vec<Problem>,
+}
+
+impl Diagnosis {
+    /// Diagnoses `node` from what it already knows, without contacting any member.
+    #[must_use]
+    pub fn of(node: &Node) -> Self {
+        let facts = Facts::capture(node);
+        let mut problems: Vec<_> = [
+            own_certificate(&facts),
+            readiness(&facts),
+            quorum(&facts),
+            voters(&facts),
+            exited_members(&facts),
+            udp(&facts),
+        ]
+        .into_iter()
+        .flatten()
+        .collect();
+        problems.extend(refusals(&facts));
+        problems.extend(distrusted_members(&facts));
+        problems.extend(expiry(&facts));
+        problems.extend(failed_reloads(&facts));
+        if is_isolated(&facts) {
+            problems.extend(cut_off(&facts));
+        } else {
+            problems.extend(silent_members(&facts));
+            problems.extend(absent_brokers(&facts));
+            problems.extend(contact_points(&facts));
+        }
+        problems.sort_by_key(|problem| problem.code);
+        Self {
+            alive: facts.count(|it| it.state() == MemberState::Alive),
+            expected: facts.count(|it| it.state() != MemberState::Left) + facts.absent_brokers(),
+            problems,
+        }
+    }
+
+    /// Returns a headline. If this node is itself in trouble, the headline says so instead of
+    /// counting members, since its view may be wrong.
+    #[must_use]
+    pub fn summary(&self) -> String {
+        let Self {
+            alive,
+            expected,
+            problems,
+        } = self;
+        let summary = match problems.first().map(|problem| problem.code) {
+            Some(ProblemCode::CertificateRevoked) => "this node's certificate is revoked",
+            Some(ProblemCode::CertificateExpired) => "this node's certificate has expired",
+            Some(ProblemCode::AddressUnusable) => "this node has no usable address",
+            Some(ProblemCode::NodeRefused) => "this node is being refused",
+            Some(ProblemCode::CutOff) => "this node may be cut off",
+            Some(ProblemCode::NotReady) => "this node is not ready",
+            Some(ProblemCode::NoQuorum) => "this node has no quorum",
+            _ if *expected <= 1 => "this node is alone in its cluster",
+            _ if alive < expected => return format!("{alive} of {expected} members are alive"),
+            _ => return format!("all {expected} members are alive"),
+        };
+        summary.to_owned()
+    }
+}
+
+fn own_certificate(facts: &Facts) -> Option<Problem> {
+    if facts.is_revoked {
+        return Some(Problem::new(
+            ProblemCode::CertificateRevoked,
+            "this node's revocation file lists its own key or its CA's, so it won't start again",
+            RefusalCode::CertificateRevoked.help().remedy,
+        ));
+    }
+    let own = facts.certificates.first().filter(|_| facts.is_expired)?;
+    let at = UtcDateTime(own.not_after);
+    Some(Problem::new(
+        ProblemCode::CertificateExpired,
+        format!("this node's certificate chain expired at {at}, so members will refuse it"),
+        format!("{RENEW}. If that time hasn't come yet, correct the clock"),
+    ))
+}
+
+fn refusals(facts: &Facts) -> impl Iterator<Item = Problem> {
+    by_code(&facts.refused_by).filter_map(|(refusal, members)| {
+        let code = match refusal {
+            // `own_certificate` has already reported these two.
+            RefusalCode::CertificateRevoked if facts.is_revoked => return None,
+            RefusalCode::CertificateExpired if facts.is_expired => return None,
+            RefusalCode::CertificateRevoked => ProblemCode::CertificateRevoked,
+            _ => ProblemCode::NodeRefused,
+        };
+        let meaning = refusal.local_meaning(facts.has_tls);
+        let text = |names: &str| format!("{names} refused this node ({refusal}): {meaning}");
+        let problem = Problem::about(code, members, text, refusal.help().remedy)?;
+        Some(problem.with_refusal(refusal))
+    })
+}
+
+fn readiness(facts: &Facts) -> Option<Problem> {
+    if !facts.has_address {
+        let addr = facts.local().addr();
+        return Some(Problem::new(
+            ProblemCode::AddressUnusable,
+            format!("this node advertises {addr}, but may not be reachable there"),
+            "check this host's network interfaces and DNS records, or correct advertisedHost",
+        ));
+    }
+    (!facts.is_ready && !is_locked_out(facts)).then(|| {
+        Problem::new(
+            ProblemCode::NotReady,
+            "this node is waiting for a contact point to admit it, or for readyMembers members",
+            "start the other members, or run `phalanx doctor` with this node's configuration",
+        )
+    })
+}
+
+/// Returns whether this node knows why members won't talk to it.
+fn is_locked_out(facts: &Facts) -> bool {
+    facts.is_revoked || facts.is_expired || !facts.has_address || !facts.refused_by.is_empty()
+}
+
+/// Returns whether a member is suspect or dead although, for all this node knows, it is running and
+/// trusted.
+fn is_silent(facts: &Facts, member: &Member) -> bool {
+    matches!(member.state(), MemberState::Suspect | MemberState::Dead)
+        && member.death_cause() != Some(DeathCause::ProcessExited)
+        && !facts.distrusted.contains_key(member.id())
+}
+
+/// Returns whether this node could be on the smaller side of a partition.
+fn is_isolated(facts: &Facts) -> bool {
+    match facts.quorum.map(|count| count.status) {
+        Some(QuorumStatus::Minority) => facts.count(|it| is_silent(facts, it)) > 0,
+        // A sole voter keeps its majority whatever happens.
+        Some(QuorumStatus::Majority) if facts.count(|it| it.state().is_live()) > 1 => false,
+        _ => {
+            let lost = facts.count(|it| is_silent(facts, it) && !it.state().is_live());
+            lost >= facts.count(|it| it.state().is_live())
+        }
+    }
+}
+
+fn cut_off(facts: &Facts) -> Option<Problem> {
+    if is_locked_out(facts) {
+        return None;
+    }
+    Problem::about(
+        ProblemCode::CutOff,
+        facts.ids(|it| is_silent(facts, it)),
+        |names| format!("this node cannot reach {names}, which may be running without it"),
+        "check this node's own network and firewall first, then compare with `phalanx status` on \
+         another node",
+    )
+}
+
+fn quorum(facts: &Facts) -> Option<Problem> {
+    let count = facts
+        .quorum
+        .filter(|count| count.status == QuorumStatus::Minority)?;
+    Some(Problem::new(
+        ProblemCode::NoQuorum,
+        format!(
+            "this node has no quorum, with {} of {} voters responding",
+            count.responding, count.voters
+        ),
+        "resolve any other problems first; a majority of the voters must be running and reachable",
+    ))
+}
+
+fn voters(facts: &Facts) -> Option<Problem> {
+    Problem::about(
+        ProblemCode::VotersDiffer,
+        facts.voter_mismatches.iter().cloned(),
+        |names| {
+            format!("the voter list differs on {names}, so a partition could leave two majorities")
+        },
+        "set the same clusterSize or voters on every node",
+    )
+}
+
+fn distrusted_members(facts: &Facts) -> impl Iterator<Item = Problem> {
+    by_code(&facts.distrusted).filter_map(|(refusal, members)| {
+        let help = refusal.help();
+        let problem = Problem::about(
+            ProblemCode::MemberDistrusted,
+            members,
+            |names| {
+                format!(
+                    "this node has locked out {names} ({refusal}): {}",
+                    help.meaning
+                )
+            },
+            format!("{}. {FORGET}", help.remedy),
+        )?;
+        Some(problem.with_refusal(refusal))
+    })
+}
+
+fn exited_members(facts: &Facts) -> Option<Problem> {
+    Problem::about(
+        ProblemCode::MemberExited,
+        facts.ids(|it| {
+            it.death_cause() == Some(DeathCause::ProcessExited)
+                && !facts.distrusted.contains_key(it.id())
+        }),
+        |names| format!("{names} exited without leaving the cluster"),
+        format!("look for a crash or kill in the host's logs, then restart the process. {FORGET}"),
+    )
+}
+
+fn silent_members(facts: &Facts) -> impl Iterator<Item = Problem> {
+    let silent = |state| {
+        facts.ids(|it| {
+            it.state() == state && is_silent(facts, it) && !facts.refused_by.contains_key(it.id())
+        })
+    };
+    let dead = Problem::about(
+        ProblemCode::MemberUnresponsive,
+        silent(MemberState::Dead),
+        |names| format!("{names} stopped responding"),
+        format!("check for a failed host, a stalled process or a network partition. {FORGET}"),
+    );
+    let suspected = Problem::about(
+        ProblemCode::MemberSuspected,
+        silent(MemberState::Suspect),
+        |names| format!("{names} missed a probe and may soon be declared dead"),
+        "if this keeps happening, look for packet loss or CPU overload",
+    );
+    dead.into_iter().chain(suspected)
+}
+
+fn absent_brokers(facts: &Facts) -> impl Iterator<Item = Problem> {
+    let (absent, size) = (facts.absent_brokers(), facts.cluster_size);
+    let left = facts.ids(|it| it.role() == Role::Broker && it.state() == MemberState::Left);
+    let unknown = absent.saturating_sub(left.len());
+    let missing = (unknown > 0).then(|| {
+        Problem::new(
+            ProblemCode::BrokersMissing,
+            format!("this node knows only {} of {size} brokers", size - unknown),
+            "start the rest and make sure they can join. If you have scaled down, lower clusterSize",
+        )
+    });
+    let left = Problem::about(
+        ProblemCode::BrokerLeft,
+        left,
+        |names| format!("{names} left gracefully, but clusterSize is still {size}"),
+        "bring the cluster back to size or, if you have scaled down, lower clusterSize",
+    );
+    missing.into_iter().chain(left.filter(|_| absent > 0))
+}
+
+fn contact_points(facts: &Facts) -> Option<Problem> {
+    // If a contact point is a known member, its state already explains the failure.
+    let known: Vec<_> = facts
+        .members
+        .iter()
+        .map(|it| it.addr().to_string())
+        .collect();
+    let failures: Vec<_> = facts
+        .contact_failures
+        .iter()
+        .filter(|(addr, _)| !known.contains(addr))
+        .map(|(addr, cause)| format!("{addr}: {cause}"))
+        .collect();
+    (!failures.is_empty()).then(|| {
+        let failures = abbreviate(&failures, "; ");
+        Problem::new(
+            ProblemCode::ContactPointsFailing,
+            format!("cannot reach the cluster through any contact point; {failures}"),
+            "start a contact point, or run `phalanx doctor` with this node's configuration",
+        )
+    })
+}
+
+fn udp(facts: &Facts) -> Option<Problem> {
+    let remedy = "allow UDP on the cluster port in both directions";
+    if facts.is_udp_blocked && facts.count(|it| it.state().is_live()) > 1 {
+        let text = "this node reaches other members over TCP but not UDP";
+        return Some(Problem::new(ProblemCode::UdpBlocked, text, remedy));
+    }
+    Problem::about(
+        ProblemCode::UdpBlocked,
+        facts.ids(|it| it.state().is_live() && it.is_udp_unreachable()),
+        |names| format!("this node reaches {names} over TCP but not UDP"),
+        remedy,
+    )
+}
+
+fn expiry(facts: &Facts) -> impl Iterator<Item = Problem> {
+    let stages = [
+        (ProblemCode::MemberCertificateExpired, "has expired"),
+        (ProblemCode::CertificateExpiring, "is about to expire"),
+        (ProblemCode::RenewalOverdue, "is overdue for renewal"),
+    ];
+    stages.into_iter().filter_map(|(code, state)| {
+        let certificates = facts.certificates.iter();
+        let affected = certificates.filter(|it| expiry_stage(facts, it) == Some(code));
+        let first = UtcDateTime(affected.clone().map(|it| it.not_after).min()?);
+        Problem::about(
+            code,
+            affected.map(|it| it.member.clone()),
+            |names| format!("the certificate on {names} {state} (earliest expiry: {first})"),
+            RENEW,
+        )
+    })
+}
+
+fn expiry_stage(facts: &Facts, certificate: &Validity) -> Option<ProblemCode> {
+    let Validity {
+        member,
+        renew_by,
+        not_after,
+    } = certificate;
+    let now = facts.wall_time;
+    if now > *not_after {
+        (member != facts.local().id()).then_some(ProblemCode::MemberCertificateExpired)
+    } else if not_after.saturating_since(now) < not_after.saturating_since(*renew_by) / 4 {
+        Some(ProblemCode::CertificateExpiring)
+    } else {
+        (now >= *renew_by).then_some(ProblemCode::RenewalOverdue)
+    }
+}
+
+fn failed_reloads(facts: &Facts) -> impl Iterator<Item = Problem> {
+    facts.failed_reloads.iter().map(|error| {
+        Problem::new(
+            ProblemCode::ReloadFailed,
+            error,
+            "correct the files and run `phalanx certs reload`. Until then, the node keeps what it \
+             loaded before, and may not survive a restart",
+        )
+    })
+}
+
+/// Groups members by refusal code.
+fn by_code(
+    members: &BTreeMap<MemberId, RefusalCode>,
+) -> impl Iterator<Item = (RefusalCode, Vec<MemberId>)> {
+    let mut groups = BTreeMap::<_, Vec<_>>::new();
+    for (member, code) in members {
+        groups.entry(*code).or_default().push(member.clone());
+    }
+    groups.into_iter()
+}

@@ -1,0 +1,176 @@
+//! Problems, their codes and their severities.
+
+use phalanx_gossip::member::MemberId;
+use phalanx_gossip::wire::refusal::RefusalCode;
+
+/// Something that is currently wrong with a node or its cluster.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Problem {
+    /// The kind of problem, which also determines its severity.
+    pub code: ProblemCode,
+    /// The members involved, if any.
+    pub members: Vec<MemberId>,
+    /// The refusal code behind the problem, if any.
+    pub refusal: Option<RefusalCode>,
+    /// What is wrong, in lowercase and without a full stop.
+    pub text: String,
+    /// What an operator should do, in the same style.
+    pub remedy: String,
+}
+
+impl Problem {
+    pub(super) fn new(
+        code: ProblemCode,
+        text: impl Into<String>,
+        remedy: impl Into<String>,
+    ) -> Self {
+        Self {
+            code,
+            members: Vec::new(),
+            refusal: None,
+            text: text.into(),
+            remedy: remedy.into(),
+        }
+    }
+
+    /// Creates a single problem for all of `members`, or `None` if there are none. `text` receives
+    /// a phrase such as `members 2, 3`.
+    pub(super) fn about(
+        code: ProblemCode,
+        members: impl IntoIterator<Item = MemberId>,
+        text: impl FnOnce(&str) -> String,
+        remedy: impl Into<String>,
+    ) -> Option<Self> {
+        let mut members = Vec::from_iter(members);
+        members.sort_unstable();
+        let names = match &members[..] {
+            [] => return None,
+            [member] => format!("member {member}"),
+            members => format!("members {}", abbreviate(members, ", ")),
+        };
+        Some(Self {
+            members,
+            ..Self::new(code, text(&names), remedy)
+        })
+    }
+
+    pub(super) fn with_refusal(self, code: RefusalCode) -> Self {
+        Self {
+            refusal: Some(code),
+            ..self
+        }
+    }
+}
+
+/// Joins the first few items, and counts the rest.
+pub(super) fn abbreviate(items: &[impl ToString], separator: &str) -> String {
+    const SHOWN_MAX: usize = 5;
+    let shown: Vec<_> = items
+        .iter()
+        .take(SHOWN_MAX)
+        .map(ToString::to_string)
+        .collect();
+    match items.len() - shown.len() {
+        0 => shown.join(separator),
+        more => format!("{} and {more} more", shown.join(separator)),
+    }
+}
+
+/// How urgent a problem is. The alert rules use the same two levels.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum ProblemSeverity {
+    /// A member is out of service, or is about to be.
+    Critical,
+    /// The cluster still works, but needs attention.
+    Warning,
+}
+
+impl ProblemSeverity {
+    /// Returns `critical` or `warning`.
+    #[must_use]
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Critical => "critical",
+            Self::Warning => "warning",
+        }
+    }
+}
+
+macro_rules! codes {
+    ($( $(#[doc = $doc:literal])+ $name:ident: $severity:ident, )+) => {
+        /// Identifies a kind of [`Problem`]. Codes are ordered by severity, with causes before
+        /// their consequences.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+        #[non_exhaustive]
+        pub enum ProblemCode {
+            $( $(#[doc = $doc])+ $name, )+
+        }
+
+        impl ProblemCode {
+            /// All codes, in order.
+            pub const ALL: &'static [Self] = &[$( Self::$name, )+];
+
+            /// Returns the stable name used in JSON and metrics, such as `ReloadFailed`.
+            #[must_use]
+            pub const fn as_str(self) -> &'static str {
+                match self { $( Self::$name => stringify!($name), )+ }
+            }
+
+            /// Returns how urgent the problem is.
+            #[must_use]
+            pub const fn severity(self) -> ProblemSeverity {
+                match self { $( Self::$name => ProblemSeverity::$severity, )+ }
+            }
+
+            /// Returns the description shown in the reference.
+            #[must_use]
+            pub const fn meaning(self) -> &'static str {
+                match self { $( Self::$name => concat!($($doc),+).trim_ascii_start(), )+ }
+            }
+        }
+    };
+}
+
+codes! {
+    /// This node's certificate is revoked, according to its own revocation file or to a member.
+    CertificateRevoked: Critical,
+    /// This node's certificate or one of its CAs has expired.
+    CertificateExpired: Critical,
+    /// This node has lost its advertised address, or cannot confirm that it is reachable there.
+    AddressUnusable: Critical,
+    /// Members refuse this node for some other reason that retrying won't fix.
+    NodeRefused: Critical,
+    /// So many members are silent that this node's own network may be at fault.
+    CutOff: Critical,
+    /// This node isn't ready, because it is waiting to be admitted or to find enough members.
+    NotReady: Critical,
+    /// Half or more of the voters aren't responding.
+    NoQuorum: Critical,
+    /// This node rejects a member's certificate, for example after a revocation or an eviction.
+    MemberDistrusted: Critical,
+    /// A member's process exited without leaving the cluster.
+    MemberExited: Critical,
+    /// A member is dead and doesn't respond, although it may still be running.
+    MemberUnresponsive: Critical,
+    /// A live member's certificate has expired, so its connections are refused.
+    MemberCertificateExpired: Critical,
+    /// A certificate has less than a quarter of the time between its renew-by time and expiry left.
+    CertificateExpiring: Critical,
+    /// This node knows fewer brokers than `clusterSize`, even counting dead and departed ones.
+    BrokersMissing: Critical,
+    /// The configuration, certificates or a token couldn't be reloaded, so a restart may fail.
+    ReloadFailed: Warning,
+    /// This node is alone and its contact points are failing, as is normal for the first to start.
+    ContactPointsFailing: Warning,
+    /// A broker left gracefully, and fewer than `clusterSize` remain.
+    BrokerLeft: Warning,
+    /// A member missed a probe and hasn't refuted the suspicion yet.
+    MemberSuspected: Warning,
+    /// A certificate is past its renew-by time.
+    RenewalOverdue: Warning,
+    /// Members respond over TCP but not UDP.
+    UdpBlocked: Warning,
+    /// A member has a different voter list.
+    VotersDiffer: Warning,
+}

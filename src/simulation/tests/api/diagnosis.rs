@@ -1,0 +1,266 @@
+//! Stages incidents on member 3 of a three-node cluster, and checks how both it and an observer
+//! diagnose them.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::net::IpAddr;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use rcgen::{CertificateParams, date_time_ymd};
+use tempfile::TempDir;
+use tokio::time::sleep;
+
+use crate::tests::secs;
+use crate::{FaultEffect, FaultRule, IpProtocol, RuleId, Testbed, for_each_seed};
+use phalanx_gossip::event::DeathCause;
+use phalanx_gossip::wire::refusal::RefusalCode;
+use phalanx_node::{AdminHandle, Diagnosis, Node, ProblemCode};
+use phalanx_protocol::membership::CertExpiryPolicy;
+use phalanx_test_support::{TestCa, seeds};
+use phalanx_time::Timestamp;
+use phalanx_trust::{CertificateInfo, SystemRoots, TlsConfig, certificates_from_pem};
+
+const IDS: [&str; 3] = ["1", "2", "3"];
+/// Long enough for any incident or repair to take effect.
+const SETTLE: Duration = secs(40);
+const HOUR: Duration = secs(3_600);
+
+#[derive(Clone, Copy, Debug)]
+enum Incident {
+    Killed,
+    Stalled,
+    Left,
+    Partitioned,
+    Firewalled,
+    AddressLost,
+    KeyCorrupted,
+    OtherVoters,
+    /// These members add member 3's key to their revocation files.
+    Revoked(&'static [&'static str]),
+    Expired(CertExpiryPolicy),
+    /// Member 3's day-old certificate has this much time left.
+    Aging(Duration),
+}
+
+#[test]
+fn incidents_are_diagnosed_until_repaired() {
+    use CertExpiryPolicy::{Evict, Keep};
+    use Incident::*;
+    use ProblemCode::*;
+    type Codes = &'static [ProblemCode];
+    // The incident, the observer's problems, and member 3's problems if it is running.
+    #[rustfmt::skip]
+    let rows: [(Incident, Codes, Option<Codes>); 15] = [
+        (Killed, &[MemberExited], None),
+        (Stalled, &[MemberUnresponsive], None),
+        (Left, &[BrokerLeft], None),
+        (Partitioned, &[MemberUnresponsive], Some(&[CutOff, NoQuorum])),
+        (Firewalled, &[UdpBlocked], Some(&[UdpBlocked])),
+        (AddressLost, &[MemberUnresponsive], Some(&[AddressUnusable, NoQuorum])),
+        (KeyCorrupted, &[], Some(&[ReloadFailed])),
+        (OtherVoters, &[VotersDiffer], Some(&[VotersDiffer])),
+        (Revoked(&IDS), &[MemberDistrusted], Some(&[CertificateRevoked, NoQuorum])),
+        (Revoked(&["1", "2"]), &[MemberDistrusted], Some(&[CertificateRevoked, NoQuorum])),
+        (Revoked(&["1"]), &[MemberDistrusted], Some(&[CertificateRevoked])),
+        (Expired(Keep), &[MemberCertificateExpired], Some(&[CertificateExpired])),
+        (Expired(Evict), &[MemberDistrusted], Some(&[CertificateExpired, NoQuorum])),
+        (Aging(4 * HOUR), &[RenewalOverdue], Some(&[RenewalOverdue])),
+        (Aging(HOUR), &[CertificateExpiring], Some(&[CertificateExpiring])),
+    ];
+    for (incident, observer, affected) in rows {
+        println!("{incident:?}");
+        for_each_seed(seeds([1]), async |network| {
+            let policy = if let Expired(policy) = incident {
+                policy
+            } else {
+                Keep
+            };
+            let mut cluster = Cluster::start(network, policy).await;
+            cluster.assert_healthy();
+
+            cluster.stage(incident).await;
+            sleep(SETTLE).await;
+            cluster.assert_problems("1", observer);
+            if let Some(affected) = affected {
+                cluster.assert_problems("3", affected);
+            }
+
+            cluster.repair(incident).await;
+            sleep(SETTLE).await;
+            cluster.assert_healthy();
+            Ok(())
+        });
+    }
+}
+
+#[test]
+fn revoked_member_is_reported_until_forgotten() {
+    for_each_seed(seeds([1]), async |network| {
+        let mut cluster = Cluster::start(network, CertExpiryPolicy::Keep).await;
+        cluster.stage(Incident::Revoked(&IDS)).await;
+        let (one, three) = (&cluster.nodes["1"], cluster.nodes["3"].id());
+        let code = RefusalCode::CertificateRevoked;
+        assert_eq!(
+            one.reload_tls().await?.distrusted,
+            [(three.clone(), code)].into()
+        );
+        assert_eq!(
+            one.members()[2].death_cause(),
+            Some(DeathCause::Distrusted(code))
+        );
+        let metrics = one.metrics_text();
+        for line in [
+            r#"phalanx_deaths_total{cause="distrusted"} 1"#,
+            r#"phalanx_problems{code="MemberDistrusted",severity="critical"} 1"#,
+        ] {
+            assert!(metrics.contains(line), "expected {line} in {metrics}");
+        }
+
+        sleep(SETTLE).await;
+        AdminHandle::new(one).forget(three).await?;
+        sleep(SETTLE).await;
+        for id in ["1", "2"] {
+            cluster.assert_problems(id, &[ProblemCode::BrokersMissing]);
+        }
+        Ok(())
+    });
+}
+
+struct Cluster {
+    network: Testbed,
+    policy: CertExpiryPolicy,
+    ca: TestCa,
+    directory: TempDir,
+    nodes: BTreeMap<&'static str, Node>,
+    rule: Option<RuleId>,
+}
+
+impl Cluster {
+    async fn start(network: Testbed, policy: CertExpiryPolicy) -> Self {
+        let mut cluster = Self {
+            network,
+            policy,
+            ca: TestCa::new("cluster"),
+            directory: TempDir::new().unwrap(),
+            nodes: BTreeMap::new(),
+            rule: None,
+        };
+        for id in IDS {
+            cluster.issue(id, 100 * HOUR);
+            fs::write(cluster.path(id, "revoked"), "# none\n").unwrap();
+        }
+        for id in IDS {
+            cluster.start_node(id, &IDS).await;
+        }
+        sleep(secs(5)).await;
+        cluster
+    }
+
+    async fn start_node(&mut self, id: &'static str, voters: &[&str]) {
+        let tls = TlsConfig {
+            certificate_chain: self.path(id, "pem"),
+            private_key: self.path(id, "key"),
+            revoked_certificates: Some(self.path(id, "revoked")),
+            system_roots: SystemRoots::Off,
+            ..TlsConfig::default()
+        };
+        let builder = self
+            .network
+            .node(id)
+            .tls(tls)
+            .voters(voters.iter().copied());
+        let mut config = builder.config().unwrap();
+        config.cluster_size = IDS.len();
+        config.expired_member = self.policy;
+        let node = self.network.spawn(id, Node::start(config)).await;
+        self.nodes.insert(id, node.unwrap().unwrap());
+    }
+
+    fn path(&self, id: &str, extension: &str) -> PathBuf {
+        self.directory.path().join(id).with_extension(extension)
+    }
+
+    /// Writes a day-old certificate with a new key.
+    fn issue(&self, id: &str, remaining: Duration) {
+        let runtime = self.network.node(id).config().unwrap().runtime.unwrap();
+        let now =
+            date_time_ymd(1970, 1, 1) + runtime.wall_clock().saturating_since(Timestamp::ZERO);
+        let mut params = CertificateParams::new([format!("node-{id}")]).unwrap();
+        (params.not_before, params.not_after) = (now - 24 * HOUR, now + remaining);
+        let certificate = self.ca.issue_with(&params);
+        fs::write(self.path(id, "pem"), certificate.chain).unwrap();
+        fs::write(self.path(id, "key"), certificate.key).unwrap();
+    }
+
+    fn affected_ip(&self) -> IpAddr {
+        self.nodes["3"].addr().ip()
+    }
+
+    async fn stage(&mut self, incident: Incident) {
+        match incident {
+            Incident::Killed => self.network.crash("3"),
+            Incident::Stalled => self.network.pause("3"),
+            Incident::Left => drop(self.nodes["3"].leave(secs(5)).await),
+            Incident::Partitioned => {
+                self.rule = Some(self.network.partition(&[&["1", "2"], &["3"]]))
+            }
+            Incident::Firewalled => {
+                self.rule = Some(self.network.add_rule(FaultRule::everywhere(
+                    Some(IpProtocol::Udp),
+                    FaultEffect::Cut,
+                )))
+            }
+            Incident::AddressLost => self.network.remove_address("3", self.affected_ip()),
+            Incident::KeyCorrupted => fs::write(self.path("3", "key"), "garbage").unwrap(),
+            Incident::OtherVoters => {
+                self.network.crash("3");
+                self.start_node("3", &["3"]).await;
+            }
+            Incident::Revoked(by) => {
+                let pem = fs::read(self.path("3", "pem")).unwrap();
+                let chain = certificates_from_pem(&pem).unwrap();
+                let key = CertificateInfo::of(&chain[0]).unwrap().key_sha256;
+                for id in by {
+                    fs::write(self.path(id, "revoked"), key.to_string()).unwrap();
+                }
+            }
+            Incident::Expired(_) => self.issue("3", SETTLE / 3),
+            Incident::Aging(remaining) => self.issue("3", remaining),
+        }
+    }
+
+    /// Does what the problem's remedy says.
+    async fn repair(&mut self, incident: Incident) {
+        match incident {
+            Incident::Killed | Incident::Left => self.start_node("3", &IDS).await,
+            Incident::OtherVoters => {
+                self.network.crash("3");
+                self.start_node("3", &IDS).await;
+            }
+            Incident::Stalled => self.network.resume("3"),
+            Incident::Partitioned | Incident::Firewalled => {
+                self.network.remove_rule(self.rule.take().unwrap())
+            }
+            Incident::AddressLost => self.network.add_address("3", self.affected_ip()),
+            Incident::KeyCorrupted
+            | Incident::Revoked(_)
+            | Incident::Expired(_)
+            | Incident::Aging(_) => self.issue("3", 100 * HOUR),
+        }
+    }
+
+    #[track_caller]
+    fn assert_problems(&self, id: &str, expected: &[ProblemCode]) {
+        let problems = Diagnosis::of(&self.nodes[id]).problems;
+        let codes: Vec<_> = problems.iter().map(|problem| problem.code).collect();
+        assert_eq!(codes, expected, "member {id} reported {problems:?}");
+    }
+
+    #[track_caller]
+    fn assert_healthy(&self) {
+        for id in IDS {
+            self.assert_problems(id, &[]);
+        }
+    }
+}
