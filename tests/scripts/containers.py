@@ -120,7 +120,7 @@ def inject_faults(brokers, page):
         brokers[0].wait_for_states({"1": "dead", "2": "alive"})
         brokers[1].wait_for_states({"0": "dead", "2": "dead"})
         page.until("#members tr[data-member='1']", "dead")
-        page.until("#attention", "1 has been dead since")
+        page.until("#attention", "1 stopped responding")
         brokers[0].wait_for_metrics(ONE_IS_DEAD)
         brokers[1].wait_for_metrics({'phalanx_members{state="dead"}': 2})
         assert brokers[1].metrics()["phalanx_suspicions_total"] > 0

@@ -35,11 +35,6 @@ async function getJsonOrNull(path) {
   }
 }
 
-// Callers stop asking once this has returned true.
-async function isReady() {
-  return (await fetch("ready", { signal: AbortSignal.timeout(RESPONSE_TIMEOUT), cache: "no-store" })).ok;
-}
-
 // Yields the events that follow the id `after`, until the stream closes or times out.
 async function* messages(after) {
   const silence = new AbortController();

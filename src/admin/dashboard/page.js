@@ -4,7 +4,7 @@ const POLL = 2_000;
 const CERTIFICATES = 60_000;
 const DOCTOR = 35_000;
 
-const view = { ready: false, topology: null, refusals: [], untrusted: [], certificates: null, peerChecks: null };
+const view = { diagnosis: null, topology: null, refusals: [], certificates: null, peerChecks: null };
 // Newest first.
 let events = [];
 let [lastResponse, locked, running] = [null, false, false];
@@ -37,14 +37,14 @@ async function poll() {
   if (isPolling) return;
   isPolling = true;
   try {
-    const [topology, refusals, untrusted] = await Promise.all(["topology", "refusals", "untrusted"].map((path) => getJson(path)));
+    const [topology, refusals, diagnosis] = await Promise.all(["topology", "refusals", "problems"].map((path) => getJson(path)));
     const now = Date.now();
-    if (now - certificatesAt > CERTIFICATES || memberEventAt >= certificatesAt) {
+    const hasChanged = JSON.stringify(diagnosis) !== JSON.stringify(view.diagnosis);
+    if (hasChanged || now - certificatesAt > CERTIFICATES || memberEventAt >= certificatesAt) {
       view.certificates = await getJsonOrNull("certificates");
       certificatesAt = now;
     }
-    view.ready ||= await isReady();
-    Object.assign(view, { topology, refusals, untrusted });
+    Object.assign(view, { topology, refusals, diagnosis });
     lastResponse = Date.now();
     drawAll();
     drawLink(null);
@@ -68,7 +68,6 @@ function handleMessage({ event, data }) {
     if (data.kind.startsWith("Member")) memberEventAt = Date.now();
   }
   if (event === "lagged") {
-    view.ready &&= data.count > 0;
     const text = data.count ? `missed ${plural(data.count, "event")}` : "the node restarted";
     events = [{ id: `lagged-${Date.now()}`, at: new Date().toISOString(), kind: "Lagged", text }, ...events];
   }

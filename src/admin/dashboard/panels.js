@@ -6,9 +6,10 @@ const REFUSALS_KEPT = 256;
 const TIMELINE_MAX = 300;
 const RANK = { dead: 0, suspect: 1, alive: 2, left: 3 };
 const LEVEL = {
-  MemberDied: "act", Stopped: "act", CertificateExpired: "act",
+  MemberDied: "act", Stopped: "act", CertificateExpired: "act", QuorumLost: "act",
+  Paused: "watch", ReloadFailed: "watch",
   MemberSuspected: "watch", UdpUnreachable: "watch", AddressTaken: "watch", ClustersMerged: "watch", Refused: "watch", JoinRefused: "watch", Alone: "watch", Lagged: "watch",
-  MemberJoined: "good", MemberRefuted: "good", UdpReachable: "good", Ready: "good",
+  MemberJoined: "good", MemberRefuted: "good", UdpReachable: "good", Ready: "good", QuorumGained: "good",
 };
 
 // Recent round-trip times per member, collected since the page was opened.
@@ -52,13 +53,13 @@ function cells(member, link, certificates) {
   const trip = probes?.round_trip_micros == null ? [] : [el("b", {}, roundTrip(probes.round_trip_micros)), spark(history.get(member.id)?.trips ?? [])];
   const found = [
     cell("Member", null, el("b", {}, member.id), " ", el("small", {}, member.self ? `${member.role}, this node` : member.role)),
-    cell("State", null, el("span", { class: "state" }, sign(member.state), el("b", {}, member.state), el("small", {}, lasting(member.since)))),
+    cell("State", null, el("span", { class: "state" }, sign(member.state), el("b", {}, member.state), el("small", {}, lasting(member.since))), member.death ? el("small", { class: "cause" }, member.death.text) : null),
     cell("Round trip", null, ...trip),
     cell("Probes lost", lost > 0.2 ? "bad" : lost > 0.02 ? "poor" : null, ...(probes?.probes ? [el("b", {}, percent(probes.lost, probes.probes)), " ", el("small", {}, `${probes.lost} of ${probes.probes}`)] : [])),
     cell("Connection", null, ...(connections.length ? [el("small", { title: tls?.cipher_suite }, tls ? `TLS 1.3, ${tls.key_exchange}` : "plaintext")] : [])),
     cell("Address", null, el("span", { class: "address" }, member.address), member.udp_unreachable ? el("small", {}, " no UDP") : null),
   ];
-  if (certificates.size) found.splice(4, 0, cell("Certificate", { act: "bad", watch: "poor" }[certificate?.level], ...(certificate ? [el("b", {}, certificate.left)] : [])));
+  if (certificates.size) found.splice(4, 0, cell("Certificate", { act: "bad", watch: "poor" }[certificate?.level], ...(certificate ? [el("b", {}, certificate.label ?? certificate.left)] : [])));
   return found;
 }
 
@@ -90,32 +91,49 @@ function drawTimeline(events) {
     : [el("li", {}, wanted ? "No matching events." : "No events yet.")]);
 }
 
-function drawRefusals({ refusals, untrusted }) {
+function drawRefusals({ refusals }) {
   const newest = [...refusals].sort((a, b) => b.last_at.localeCompare(a.last_at));
-  draw("refusals", [newest, untrusted], () => [
+  draw("refusals", newest, () => [
     ...newest.map(({ code, meaning, remedy, count, last_peer, last_at, last_correlation }) => el("article", { "data-code": code },
       el("span", { class: "count" }, plural(count, "time")),
       el("h3", {}, `${capital(meaning)}.`),
       el("p", {}, `${capital(remedy)}.`),
       el("p", {}, el("small", {}, `${code}, most recently with `, el("span", { class: "address" }, last_peer), ", ", age(last_at), last_correlation ? `. Search both nodes' logs for ${last_correlation}` : "")))),
-    ...untrusted.map(({ id, address, code }) => el("article", { "data-code": code },
-      el("h3", {}, `Other nodes see member ${id}, but this node does not trust it.`),
-      el("p", {}, el("small", {}, `${code}, at `, el("span", { class: "address" }, address))))),
-    ...(newest.length + untrusted.length ? [] : [el("p", { class: "none" }, "No refusals since this node started.")]),
+    ...(newest.length ? [] : [el("p", { class: "none" }, "No refusals since this node started.")]),
   ]);
+}
+
+function timeLeft({ not_after, days_left }) {
+  const minutes = Math.max(0, Math.floor((new Date(not_after) - Date.now()) / 60_000));
+  return days_left ? plural(days_left, "day") : minutes >= 60 ? plural(Math.floor(minutes / 60), "hour") : plural(minutes, "minute");
+}
+
+// The problems that concern this node's certificate or a listed member's, with any label to show instead of the time left.
+const OWN_CERTIFICATE = { CertificateRevoked: "revoked", CertificateExpired: "expired" };
+const MEMBER_CERTIFICATE = { MemberCertificateExpired: "expired", CertificateExpiring: null, RenewalOverdue: null };
+
+// Returns the certificates sorted by expiry, or an empty list if TLS is disabled.
+function allCertificates({ certificates, diagnosis, topology }) {
+  const sorted = [...(certificates?.members ?? [])].sort((a, b) => a.not_after.localeCompare(b.not_after) || byName(a.member, b.member));
+  return sorted.map((certificate) => {
+    const { member } = certificate;
+    const concerns = ({ code, members }) => (code in OWN_CERTIFICATE ? member === topology.observer : code in MEMBER_CERTIFICATE && members.includes(member));
+    const { code, severity } = diagnosis.problems.find(concerns) ?? {};
+    return { ...certificate, level: SEVERITY[severity] ?? "calm", label: OWN_CERTIFICATE[code] ?? MEMBER_CERTIFICATE[code], left: timeLeft(certificate) };
+  });
 }
 
 function drawCertificates(view) {
   const all = allCertificates(view);
   const longest = Math.max(1, ...all.map(({ days_left }) => days_left));
   draw("certificates", all, () => all.length
-    ? el("ul", {}, ...all.map(({ member, subject, issuer, hosts, not_after, days_left, level, left }) => {
+    ? el("ul", {}, ...all.map(({ member, subject, issuer, hosts, not_after, days_left, level, label, left }) => {
         const bar = el("span");
         bar.style.width = `${(100 * days_left) / longest}%`;
         return el("li", { class: level, "data-member": member },
-          el("span", { class: "days" }, `${left} left`), el("b", {}, member),
+          el("span", { class: "days" }, label ?? `${left} left`), el("b", {}, member),
           el("span", { class: "bar", "aria-hidden": "true" }, bar),
-          el("small", {}, `${subject}, expires ${clock(not_after)}`),
+          el("small", {}, `${subject}, valid until ${clock(not_after)}`),
           el("small", {}, `signed by ${issuer}, for ${hosts.join(", ")}`));
       }))
     : el("p", { class: "none" }, "TLS is disabled, so there are no certificates. Unless a join token is set, anyone who can reach the cluster's ports can join."));

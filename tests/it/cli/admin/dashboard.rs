@@ -39,8 +39,8 @@ fn browser_dashboard_shows_joins_refusals_and_deaths() {
     let mut brokers = vec![start(0)];
     page.emulate("light", Viewport::DESKTOP);
     visit(&page, &fixture);
-    page.wait_for("#verdict", "This node is alone in its cluster");
-    page.wait_for("#attention", "2 of 3 brokers are missing.");
+    page.wait_for("#verdict", "This node has no quorum");
+    page.wait_for("#attention", "This node knows only 1 of 3 brokers.");
     brokers.extend([start(1), start(2)]);
     page.wait_for("#verdict", "All 3 members are alive");
     page.wait_for("#attention", "No problems detected.");
@@ -109,7 +109,7 @@ fn assert_refusal_is_shown(page: &BrowserPage, fixture: &BrokerFixture) {
         "#timeline li[data-kind='Refused']",
         "was refused: SecurityMismatch",
     );
-    page.wait_for("#attention", "TLS is enabled on this node");
+    page.wait_for("#attention", "No problems detected.");
     page.wait_for("#verdict", "All 3 members are alive");
 }
 
@@ -120,21 +120,20 @@ fn assert_death_is_shown(page: &BrowserPage, brokers: &mut [BrokerProcess]) {
         let is_seen = cells.iter().any(|cell| cell.ends_with(" suspects 2"));
         is_seen.then_some(()).ok_or_else(|| format!("{cells:?}"))
     });
-    page.wait_for("#attention", "2 is suspected by ");
+    page.wait_for("#attention", "Member 2 missed a probe");
     brokers[2].signal("KILL");
     brokers[2].wait();
     wait_for_view(&[&brokers[0]], &all_but(0..3, 2, "dead"));
     page.wait_for("#verdict", "2 of 3 members are alive");
-    page.wait_for("#attention", "Member 2 has been dead since ");
+    page.wait_for("#attention", "Member 2 exited without leaving");
     let attention = page.text("#attention");
     assert!(!attention.contains("brokers"), "{attention}");
-    assert!(!attention.contains("forget"), "{attention}");
     page.wait_for(
         "#check-result",
         "1 member is not alive. Among the rest, 2 of 2 pairs",
     );
     page.wait_for("#members tbody tr:first-child time", "for ");
-    page.wait_for("#members tbody tr:first-child", "dead");
+    page.wait_for("#members tbody tr:first-child", "process exited");
     page.wait_for(
         "#timeline li[data-kind='MemberSuspected']",
         "2 is suspected by ",
@@ -207,11 +206,7 @@ fn assert_no_external_requests(page: &BrowserPage, fixture: &BrokerFixture) {
     );
     let is_ours = |name: &&str| name.starts_with(&url(fixture)) || name.starts_with("data:");
     assert!(requested.iter().all(is_ours), "{requested:?}");
-    // A node that isn't ready yet responds with an HTTP error status, which the browser logs as an
-    // error.
-    let mut errors = page.console_errors();
-    errors.retain(|error| !error.contains("/ready"));
-    assert_eq!(errors, [""; 0]);
+    assert_eq!(page.console_errors(), [""; 0]);
 }
 
 fn assert_disconnect_is_shown(page: &BrowserPage, brokers: Vec<BrokerProcess>) {
@@ -239,7 +234,7 @@ fn browser_dashboard_keeps_token_in_session_storage() {
     page.press(&format!("8d6bff1b2c0e4a7f94{ENTER}"));
     page.wait_for("#unlock-error", "Invalid token.");
     page.press(&format!("{TOKEN}{ENTER}"));
-    page.wait_for("#verdict", "1 of 2 voters responding");
+    page.wait_for("#attention", "1 of 2 voters responding");
     page.wait_for("#certificates", "TLS is disabled");
     let _other = fixture.start(1, &BrokerSecurity::Plain);
     page.wait_for("#timeline", "1 joined");
