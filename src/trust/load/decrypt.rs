@@ -1,10 +1,11 @@
 //! Decrypts passphrase-protected keys in PKCS#8 (RFC 5958 §3) and PKCS#12 (RFC 7292) files. Zeebe
 //! calls PKCS#12 files key stores.
 //!
-//! We support PBES2 (RFC 8018 §6.2) with AES-CBC and either PBKDF2 or scrypt, which covers what
-//! OpenSSL 3 and Java write. Legacy schemes (PBES1, 3DES, RC2, `Proc-Type: 4,ENCRYPTED`) are too
-//! weak, so they are rejected with an error that shows how to convert the file. The cost of key
-//! derivation is capped.
+//! We support PBES2 (RFC 8018 §6.2) with AES-CBC or 3DES and either PBKDF2 or scrypt. Key stores may
+//! also use the older PKCS#12 schemes with 3DES or 40-bit RC2. Some of these ciphers are weak, but
+//! common tools default to them, and refusing a file wouldn't protect the key in it. Other schemes
+//! are rejected with an error that shows how to convert the file. The cost of key derivation is
+//! capped.
 
 use p12_keystore::{Pkcs12Archive, error::Error as KeyStoreError};
 use pkcs8::EncryptedPrivateKeyInfoRef;
@@ -22,14 +23,14 @@ use crate::x509::signature::belongs_to;
 ///
 /// # Errors
 ///
-/// Returns [`CertLoadErrorKind::UnsupportedEncryption`] if the scheme is too weak or too expensive,
+/// Returns [`CertLoadErrorKind::UnsupportedEncryption`] if the scheme is unknown or too expensive,
 /// or [`CertLoadErrorKind::WrongPassphrase`] if decryption fails.
 pub(crate) fn pkcs8(der: &[u8], passphrase: &str) -> Result<Zeroizing<Vec<u8>>, CertLoadErrorKind> {
     let unsupported = |form: &str| CertLoadErrorKind::UnsupportedEncryption {
         form: form.to_owned(),
     };
     let encrypted = EncryptedPrivateKeyInfoRef::try_from(der)
-        .map_err(|_| unsupported("expected PBKDF2 or scrypt with AES-CBC"))?;
+        .map_err(|_| unsupported("expected PBKDF2 or scrypt with AES-CBC or 3DES"))?;
     match encrypted.encryption_algorithm.pbes2() {
         None => return Err(unsupported("PBES1")),
         Some(scheme) if is_costly(&scheme.kdf) => {
@@ -97,6 +98,9 @@ fn key_store_error(error: KeyStoreError) -> CertLoadErrorKind {
                 form: error.to_string(),
             }
         }
+        KeyStoreError::InvalidParameters => CertLoadErrorKind::UnsupportedEncryption {
+            form: "key derivation is misconfigured or would take too long".to_owned(),
+        },
         error => CertLoadErrorKind::UnsupportedKeyStore {
             cause: error.to_string(),
         },

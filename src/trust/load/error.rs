@@ -174,7 +174,7 @@ pub enum CertLoadErrorKind {
     /// Other nodes would refuse the node's own certificate.
     #[error("{peers} would refuse it: {0}", peers = refusing_peers(.0))]
     Unusable(VerifyError),
-    /// The key's encryption is too weak, or too expensive to decrypt.
+    /// The key's encryption is unknown, or too expensive to decrypt.
     #[error("the key is encrypted with an unsupported scheme ({form})")]
     UnsupportedEncryption {
         /// A description of the encryption scheme.
@@ -239,8 +239,7 @@ impl CertLoadError {
         Some(if self.cert_source == CertSource::KeyStore {
             format!(
                 "convert it with `openssl pkcs12 -in '{file}' -legacy -nodes -out both.pem && \
-                 openssl pkcs12 -export -in both.pem -out new.p12 && rm both.pem`. If cert-manager writes \
-                 the file, set `keystores.pkcs12.profile: Modern2023` in the Certificate instead"
+                 openssl pkcs12 -export -in both.pem -out new.p12 && rm both.pem`"
             )
         } else {
             format!(
@@ -473,16 +472,5 @@ mod tests {
             !text.contains("clock") && !text.contains("new key"),
             "{text}"
         );
-    }
-
-    #[test]
-    fn legacy_key_store_error_names_cert_manager_profile() {
-        let form = "RC2".to_owned();
-        let error = CertLoadError {
-            cert_source: CertSource::KeyStore,
-            file: Some("/keystore.p12".into()),
-            kind: CertLoadErrorKind::UnsupportedEncryption { form },
-        };
-        assert!(error.remedy().unwrap().contains("profile: Modern2023"));
     }
 }

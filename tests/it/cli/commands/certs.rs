@@ -377,6 +377,12 @@ zeebe.broker.network.security: {enabled: true, certificateChainPath: nodes/node0
             "{stdout}"
         );
         assert_fails(dir, "inspect node0.p12", &["passphrase is wrong"]);
+        // mkcert and cert-manager default to the older PKCS#12 schemes.
+        openssl(
+            dir,
+            &format!("{export} -keypbe PBE-SHA1-3DES -certpbe PBE-SHA1-3DES -macalg sha1"),
+        );
+        assert_succeeds(dir, "inspect node0.p12 --password-file password");
         openssl(dir, "x509 -in nodes/node0.pem -outform DER -out node0.der");
         openssl(dir, "dgst -sha256 -binary -out node0.sha256 node0.der");
         let digest = fs::read(dir.join("node0.sha256")).unwrap();
