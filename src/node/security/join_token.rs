@@ -240,6 +240,7 @@ mod tests {
             Duration::from_millis(1),
             Arc::default(),
             move |token| sender.send(token).unwrap(),
+            |_| {},
         );
         let replace = async {
             let next = dir.path().join("next");
