@@ -44,6 +44,7 @@ enum Incident {
 }
 
 #[test]
+#[ignore = "takes seconds without --release"]
 fn incidents_are_diagnosed_until_repaired() {
     use CertExpiryPolicy::{Evict, Keep};
     use Incident::*;
