@@ -15,7 +15,7 @@
 use std::hint::black_box;
 use std::time::{Duration, Instant};
 
-use phalanx_time::Timestamp;
+use phalanx_common::Timestamp;
 use phalanx_trust::{PeerRole, TlsContext, TlsPem};
 use rcgen::{
     BasicConstraints, CertificateParams, CustomExtension, DistinguishedName, DnType, IsCa, Issuer,

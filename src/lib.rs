@@ -116,6 +116,8 @@
 #[doc(no_inline)]
 pub use bytes::Bytes;
 #[doc(inline)]
+pub use phalanx_common::Timestamp;
+#[doc(inline)]
 pub use phalanx_gossip::event::Event;
 #[doc(inline)]
 pub use phalanx_gossip::member::{MemberId, MemberState};
@@ -130,8 +132,6 @@ pub use phalanx_node::{
 };
 #[doc(inline)]
 pub use phalanx_protocol::membership::{LiveMember, LiveView, QuorumStatus};
-#[doc(inline)]
-pub use phalanx_time::Timestamp;
 #[doc(inline)]
 pub use phalanx_trust::TlsConfig;
 

@@ -8,6 +8,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use phalanx_common::Timestamp;
 use phalanx_gossip::member::{
     Generation, Incarnation, Lifecycle, MemberId, MemberRecord, MetadataVersion, ProtocolRange,
     Role,
@@ -20,7 +21,6 @@ use phalanx_gossip::wire::update::encode_record;
 use phalanx_protocol::crypto::GossipKeyPair;
 use phalanx_protocol::membership::{Membership, MembershipOutput, MembershipTimer, NextWakeup};
 use phalanx_simulation::{Network, NetworkOptions, plain_options};
-use phalanx_time::Timestamp;
 
 use super::rounds::time;
 use super::workload::{DATAGRAM_LEN_MAX, GossipWorkload, addr};

@@ -4,7 +4,7 @@
 
 use std::sync::LazyLock;
 
-use phalanx_time::Timestamp;
+use phalanx_common::Timestamp;
 use phalanx_trust::{
     Fingerprint, HostnameVerification, PeerClaims, PeerIdentityConfig, PeerRole, TlsContext,
     TlsPem, certificates_from_pem, certificates_to_pem,

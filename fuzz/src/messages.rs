@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use bytes::{BufMut, Bytes, BytesMut};
+use phalanx_common::Timestamp;
 use phalanx_gossip::wire::hello::ConnectionSide;
 use phalanx_messages::wire::{
     HEADER_LEN, PayloadEncoding, RemoteFailure, RequestHead, SessionFrame, SessionFrameHeader,
@@ -11,7 +12,6 @@ use phalanx_messages::{
     Compression, EncodedPayload, MessageSession, ReadOutcome, SendBuffer, SessionEvent,
     SessionOptions,
 };
-use phalanx_time::Timestamp;
 
 /// Feeds the input to a session as if a peer had sent it, and handles the resulting calls and
 /// streams.

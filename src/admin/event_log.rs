@@ -14,9 +14,9 @@ use tokio::sync::watch;
 
 use crate::responses::MemberView;
 use crate::responses::{EventView, SnapshotView};
+use phalanx_common::Timestamp;
 use phalanx_gossip::event::Event;
 use phalanx_node::{AdminHandle, EventStream, Node, StreamItem};
-use phalanx_time::Timestamp;
 
 /// The maximum number of buffered events, not counting refusals.
 const EVENTS_MAX: usize = 1_024;

@@ -11,9 +11,9 @@ use tokio::sync::watch;
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 
+use phalanx_common::WithRemedy;
 use phalanx_config::{AdminTlsConfig, ClientCertConfig};
 use phalanx_node::{AdminHandle, ReloadTarget, wall_clock};
-use phalanx_time::WithRemedy;
 use phalanx_trust::{CertLoadError, CertificateInfo, TlsConfig, TlsContext};
 
 /// How often the files are checked for changes.

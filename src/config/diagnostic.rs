@@ -44,7 +44,7 @@ pub enum ConfigError {
     },
 }
 
-phalanx_time::debug_as_text! {
+phalanx_common::debug_as_text! {
     ConfigError;
 }
 

@@ -10,10 +10,10 @@ use crate::load::{LoadedConfig, environment, load_with_flags};
 use crate::schema::{SettingKey, table};
 use crate::settings::ResolvedSettings;
 use crate::source::reader::FlagValue;
+use phalanx_common::Remedy;
 use phalanx_gossip::member::Role;
 use phalanx_node::TlsSource;
 use phalanx_node::{AdminHandle, Node, ReloadError, ReloadOutcome, ReloadTarget, TrustOverlap};
-use phalanx_time::Remedy;
 use phalanx_trust::Secret;
 
 /// A running node's settings, and the file to reload them from.

@@ -276,7 +276,7 @@ pub enum StreamError {
     Stopped(u32),
 }
 
-phalanx_time::debug_as_text! { MessageError; StreamError; }
+phalanx_common::debug_as_text! { MessageError; StreamError; }
 
 /// A protocol violation by the peer, which closes the connection with
 /// [`RefusalCode::ProtocolViolation`].

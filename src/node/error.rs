@@ -7,13 +7,13 @@ use std::net::IpAddr;
 
 use crate::security::join_token::TokenLoadError;
 use crate::transport::tcp::BindError;
+use phalanx_common::ErrorChain;
 use phalanx_gossip::member::MemberIdError;
 use phalanx_gossip::member::{ContactPointError, MetadataError};
 use phalanx_gossip::refusal::Refusal;
 use phalanx_gossip::swim::SwimConfigError;
 use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_protocol::membership::ConnectivityCheckError;
-use phalanx_time::ErrorChain;
 use phalanx_trust::CertLoadError;
 
 /// Identifies the [`super::NodeConfig`] field that an error refers to.
@@ -483,7 +483,7 @@ impl CertCheckError {
     }
 }
 
-phalanx_time::debug_as_text! {
+phalanx_common::debug_as_text! {
     StartError, remedy;
     ConfigFieldError, remedy;
     NodeStopped;
@@ -503,8 +503,8 @@ pub(crate) fn not_zero(is_nonzero: bool) -> Result<(), ConfigFieldError> {
 mod tests {
     use super::*;
     use crate::Node;
+    use phalanx_common::Remedy;
     use phalanx_gossip::wire::correlation_id::CorrelationId;
-    use phalanx_time::Remedy;
     use phalanx_trust::VerifyError;
 
     #[tokio::test]

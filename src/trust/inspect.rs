@@ -22,7 +22,7 @@ use crate::x509::fingerprint::Fingerprint;
 use crate::x509::names::CertNames;
 use crate::x509::peer_role::PeerRole;
 use crate::x509::signature;
-use phalanx_time::Timestamp;
+use phalanx_common::Timestamp;
 
 /// A certificate's details, ready for display.
 #[derive(Clone, Debug)]

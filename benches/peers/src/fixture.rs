@@ -5,9 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use phalanx::{MessagingConfig, Node};
+use phalanx_common::Timestamp;
 use phalanx_gossip::member::{MemberId, MemberState};
 use phalanx_node::transport::Transport;
-use phalanx_time::Timestamp;
 use phalanx_trust::{ClientAuth, PeerIdentityConfig, TlsContext, TlsPem};
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
 use rustls::crypto::CryptoProvider;

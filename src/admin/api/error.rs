@@ -7,7 +7,7 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 
 use crate::responses::ErrorView;
-use phalanx_time::{ErrorChain, Remedy, WithRemedy};
+use phalanx_common::{ErrorChain, Remedy, WithRemedy};
 
 /// An HTTP status and a message, sent as an [`ErrorView`]. This is the default response in the
 /// OpenAPI document.

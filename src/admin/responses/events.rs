@@ -5,10 +5,10 @@ use std::net::SocketAddr;
 use serde::{Deserialize, Serialize};
 
 use super::MemberView;
+use phalanx_common::{Timestamp, UtcDateTime};
 use phalanx_gossip::event::Event;
 use phalanx_gossip::member::{Generation, Incarnation};
 use phalanx_gossip::wire::refusal::RefusalCode;
-use phalanx_time::{Timestamp, UtcDateTime};
 
 /// The most recent events. The node keeps about a thousand, plus a few hundred refusals.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use phalanx_common::{Timestamp, UtcDateTime};
 use phalanx_gossip::event::DeathCause;
 use phalanx_gossip::member::{ClusterInfo, MemberId, MemberState, Role};
 use phalanx_gossip::swim::Member;
@@ -14,7 +15,6 @@ use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_node::ConnectionInfo;
 use phalanx_node::transport::tls::parameters::TlsParameters;
 use phalanx_protocol::membership::{PeerProbeStats, QuorumCount, QuorumStatus};
-use phalanx_time::{Timestamp, UtcDateTime};
 
 /// A member as seen by the responding node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

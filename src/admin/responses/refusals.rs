@@ -4,9 +4,9 @@ use std::net::SocketAddr;
 
 use serde::{Deserialize, Serialize};
 
+use phalanx_common::UtcDateTime;
 use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_protocol::membership::{RefusalStats, UntrustedMember};
-use phalanx_time::UtcDateTime;
 
 /// A summary of all refusals with the same code.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -2,9 +2,9 @@
 
 use std::fmt;
 
+use phalanx_common::{ErrorChain, Remedy};
 use phalanx_config::schema::SettingKey;
 use phalanx_config::{ConfigError, Diagnostic};
-use phalanx_time::{ErrorChain, Remedy};
 
 /// An error as shown to the user:
 ///

@@ -14,8 +14,8 @@ use tokio::{io::Interest, net::unix::pipe::Sender};
 
 use super::escape;
 use crate::term::exit::{CommandError, CommandResult};
+use phalanx_common::ErrorChain;
 use phalanx_config::{ConfigError, Diagnostic};
-use phalanx_time::ErrorChain;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum OutputFormat {

@@ -91,7 +91,7 @@ pub enum HostError {
     Wildcard,
 }
 
-phalanx_time::debug_as_text! { ContactPointError; HostError; }
+phalanx_common::debug_as_text! { ContactPointError; HostError; }
 
 /// Validates a host name or IP address, and strips the brackets from an IPv6 address.
 pub fn parse_host(text: &str) -> Result<&str, HostError> {

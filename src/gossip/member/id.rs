@@ -57,7 +57,7 @@ pub enum MemberIdError {
     },
 }
 
-phalanx_time::debug_as_text! { MemberIdError; }
+phalanx_common::debug_as_text! { MemberIdError; }
 
 impl MemberId {
     /// Creates a member id from a string.

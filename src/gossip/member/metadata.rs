@@ -43,7 +43,7 @@ pub enum MetadataError {
     NotRunning,
 }
 
-phalanx_time::debug_as_text! { MetadataError; }
+phalanx_common::debug_as_text! { MetadataError; }
 
 /// A small key-value map that a member publishes about itself.
 ///

@@ -5,7 +5,7 @@ use std::fmt;
 use bincode::{BorrowDecode, Encode};
 use serde::{Serialize, Serializer};
 
-use phalanx_time::{Timestamp, UtcDateTime};
+use phalanx_common::{Timestamp, UtcDateTime};
 
 /// Identifies a cluster by when it was formed.
 ///

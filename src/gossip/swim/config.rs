@@ -115,7 +115,7 @@ pub enum SwimConfigError {
     },
 }
 
-phalanx_time::debug_as_text! { SwimConfigError; }
+phalanx_common::debug_as_text! { SwimConfigError; }
 
 impl SwimConfig {
     /// Returns settings suitable for a local network, matching Zeebe's defaults.

@@ -5,7 +5,7 @@ use super::state::verify::{RecordRejection, RecordVerifier, VerifiedRecord};
 use super::{MEMBERS_MAX, Member, Swim};
 use crate::member::{MemberState, MemberVersion};
 use crate::wire::update::{AccusationKind, AccusationRef, RecordRef};
-use phalanx_time::Timestamp;
+use phalanx_common::Timestamp;
 
 impl Swim {
     /// Verifies and applies a record, unless it's stale or the table is full. Returns whether

@@ -2,7 +2,7 @@
 
 use super::compression::EncodedPayload;
 use crate::error::MessageError;
-use phalanx_time::Timestamp;
+use phalanx_common::Timestamp;
 
 macro_rules! ids {
     ($( $(#[doc = $doc:literal])+ $name:ident, )+) => {

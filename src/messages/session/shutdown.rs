@@ -21,8 +21,8 @@ use std::time::Duration;
 use super::send_buffer::SendBuffer;
 use crate::error::ProtocolViolationError;
 use crate::wire::SessionFrame;
+use phalanx_common::Timestamp;
 use phalanx_gossip::wire::refusal::RefusalCode;
-use phalanx_time::Timestamp;
 
 #[derive(Debug)]
 pub(crate) struct GracefulShutdown {

@@ -12,9 +12,9 @@ use tokio::sync::broadcast;
 use tokio::sync::broadcast::error::{RecvError, TryRecvError};
 
 use crate::state::shared::NodeState;
+use phalanx_common::Timestamp;
 use phalanx_gossip::swim::Member;
 use phalanx_protocol::membership::Event;
-use phalanx_time::Timestamp;
 
 /// An item yielded by an [`EventStream`].
 #[derive(Clone, Debug, Serialize)]

@@ -29,7 +29,7 @@ pub struct PropagationError {
     pub unconfirmed: Vec<MemberId>,
 }
 
-phalanx_time::debug_as_text! { PropagationError; }
+phalanx_common::debug_as_text! { PropagationError; }
 
 impl Node {
     /// Returns the members that are currently available for work, including this node.

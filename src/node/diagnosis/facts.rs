@@ -6,11 +6,11 @@ use std::sync::Arc;
 use crate::api::admin::AdminHandle;
 use crate::api::node::Node;
 use crate::telemetry::isolation::ContactFailures;
+use phalanx_common::Timestamp;
 use phalanx_gossip::member::{MemberId, MemberState, Role};
 use phalanx_gossip::swim::Member;
 use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_protocol::membership::QuorumCount;
-use phalanx_time::Timestamp;
 
 pub(super) struct Facts {
     pub(super) wall_time: Timestamp,

@@ -13,12 +13,12 @@ use std::collections::BTreeMap;
 
 use crate::api::node::Node;
 use facts::{Facts, Validity};
+use phalanx_common::UtcDateTime;
 use phalanx_gossip::event::DeathCause;
 use phalanx_gossip::member::{MemberId, MemberState, Role};
 use phalanx_gossip::swim::Member;
 use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_protocol::membership::QuorumStatus;
-use phalanx_time::UtcDateTime;
 use problem::abbreviate;
 pub use problem::{Problem, ProblemCode, ProblemSeverity};
 

@@ -24,9 +24,9 @@ use crate::state::command::{ReloadRequest, TrustOverlap};
 use crate::state::incidents::ReloadTarget;
 use crate::state::shared::NodeState;
 use crate::transport::signed_identity;
+use phalanx_common::{Timestamp, UtcDateTime, WithRemedy};
 use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_protocol::membership::VerifiedIdentity;
-use phalanx_time::{Timestamp, UtcDateTime, WithRemedy};
 use phalanx_trust::{CertLoadError, TlsConfig, TlsContext, TlsWarning};
 
 /// How long the files must stay unchanged before they are loaded.

@@ -8,9 +8,9 @@ use super::MessagingState;
 use super::pool::ChannelPool;
 use crate::messaging::connection::{CallKind, MessageChannel};
 use crate::state::dial_limit::DialLimit;
+use phalanx_common::Timestamp;
 use phalanx_gossip::member::MemberId;
 use phalanx_messages::MessageError;
-use phalanx_time::Timestamp;
 
 impl MessagingState {
     pub(super) fn attempts<'a>(&'a self, to: &'a MemberId, timeout: Duration) -> CallAttempts<'a> {

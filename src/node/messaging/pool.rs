@@ -16,12 +16,12 @@ use super::stats::RequestStats;
 use crate::messaging::connection::MessageChannel;
 use crate::runtime::clock::NodeClock;
 use crate::state::dial_limit::DialLimit;
+use phalanx_common::Timestamp;
 use phalanx_gossip::member::MemberId;
 use phalanx_messages::{
     CertFingerprint, ConnectionPool, DeliveryStatus, MessageError, PoolConnectionId, PoolNodeTask,
     PoolOutput, PoolWaiter,
 };
-use phalanx_time::Timestamp;
 
 /// How long we assume it takes for a reply, or the end of a stream, to reach the peer.
 const DELIVERY_TIME: Duration = Duration::from_secs(1);

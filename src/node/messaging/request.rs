@@ -10,8 +10,8 @@ use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use crate::messaging::connection::{self, ByteStream, RemoteFailure};
+use phalanx_common::ErrorChain;
 use phalanx_gossip::member::MemberId;
-use phalanx_time::ErrorChain;
 
 /// The peer's identity, as established by the connection's handshake.
 #[derive(Clone, Debug)]

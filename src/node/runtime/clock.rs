@@ -16,7 +16,7 @@ use rustls::time_provider::TimeProvider;
 use tokio::time::Instant;
 
 use super::traits::NodeRuntime;
-use phalanx_time::Timestamp;
+use phalanx_common::Timestamp;
 use phalanx_trust::TlsContext;
 
 /// A monotonic clock, anchored to the wall-clock time at startup.

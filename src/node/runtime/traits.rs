@@ -20,8 +20,8 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::oneshot;
 
 use super::SocketOptions;
+use phalanx_common::Timestamp;
 use phalanx_protocol::membership::{Event, QuorumStatus};
-use phalanx_time::Timestamp;
 
 /// Everything a node needs from the operating system.
 pub trait NodeRuntime: fmt::Debug + Send + Sync {

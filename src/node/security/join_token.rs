@@ -12,8 +12,8 @@ use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 use zeroize::Zeroizing;
 
+use phalanx_common::{Remedy, WithRemedy};
 use phalanx_protocol::crypto::{JoinToken, TOKEN_LEN_MAX, TokenError};
-use phalanx_time::{Remedy, WithRemedy};
 use phalanx_trust::Secret;
 
 /// The maximum number of bytes to read from a token file, enough for two tokens and some comments.
@@ -90,7 +90,7 @@ impl TokenLoadError {
     }
 }
 
-phalanx_time::debug_as_text! { TokenLoadError, remedy; }
+phalanx_common::debug_as_text! { TokenLoadError, remedy; }
 
 impl JoinTokenSource {
     /// Reads the token, adding to `warnings` if it is easy to guess.

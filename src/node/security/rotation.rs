@@ -23,10 +23,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::transport::signed_identity;
+use phalanx_common::Timestamp;
 use phalanx_gossip::member::{Generation, MemberId};
 use phalanx_gossip::wire::hello::IdentityClaims;
 use phalanx_protocol::membership::{CertificateOffer, LocalCertificate, VerifiedIdentity};
-use phalanx_time::Timestamp;
 use phalanx_trust::{PeerRole, TlsContext};
 
 /// How long before a deadline the node switches to its new certificate. The margin shrinks if

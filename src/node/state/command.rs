@@ -6,12 +6,12 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 
 use crate::error::ReloadError;
+use phalanx_common::Timestamp;
 use phalanx_gossip::member::MemberId;
 use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_protocol::membership::{
     BarrierOutcome, ConnectivityCheckError, Membership, PeerCheckReport, PropagationBarrier,
 };
-use phalanx_time::Timestamp;
 use phalanx_trust::TlsConfig;
 
 pub(crate) enum DriverCommand {

@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
+use phalanx_common::Timestamp;
 use phalanx_gossip::event::Event;
 use phalanx_gossip::member::MemberId;
 use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_protocol::membership::Membership;
-use phalanx_time::Timestamp;
 
 /// How long a refusal counts unless it is repeated. This is twice the maximum redial backoff.
 const REFUSAL_TTL: Duration = Duration::from_secs(1_200);

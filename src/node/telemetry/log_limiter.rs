@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use phalanx_time::Timestamp;
+use phalanx_common::Timestamp;
 
 /// The maximum number of lines of each kind per [`WINDOW`].
 pub(crate) const LINES_MAX: u64 = 10;

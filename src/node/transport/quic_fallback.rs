@@ -20,9 +20,9 @@ use tokio::time::Instant;
 use crate::transport::LinkError;
 use crate::transport::handshake::{DialTarget, SecuredStream};
 use crate::transport::quic::{self, QuicEndpoint};
+use phalanx_common::ErrorChain;
 use phalanx_gossip::wire::frame::Frame;
 use phalanx_gossip::wire::hello::{Hello, LinkPurpose};
-use phalanx_time::ErrorChain;
 use phalanx_trust::TlsContext;
 
 /// How long to wait for a QUIC handshake before trying TCP. This allows for a few round trips and

@@ -30,7 +30,7 @@ pub struct BindError {
     pub source: io::Error,
 }
 
-phalanx_time::debug_as_text! { BindError; }
+phalanx_common::debug_as_text! { BindError; }
 
 /// Binds a TCP listener to `addr`, without a UDP socket.
 ///

@@ -46,7 +46,7 @@ pub enum TokenError {
     },
 }
 
-phalanx_time::debug_as_text! { TokenError; }
+phalanx_common::debug_as_text! { TokenError; }
 
 impl JoinToken {
     /// Parses one or two secrets, one per line. Blank lines, lines starting with `#` and

@@ -8,11 +8,11 @@ use std::net::SocketAddr;
 
 use crate::membership::context::MembershipContext;
 use crate::membership::output::{Event, MembershipOutput};
+use phalanx_common::Timestamp;
 use phalanx_gossip::member::{Lifecycle, MemberRecord};
 use phalanx_gossip::refusal::Refusal;
 use phalanx_gossip::wire::correlation_id::CorrelationId;
 use phalanx_gossip::wire::refusal::RefusalCode;
-use phalanx_time::Timestamp;
 
 /// Statistics for one refusal code, covering refusals both sent and received.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -8,7 +8,7 @@
 use std::fmt;
 use std::time::Duration;
 
-use phalanx_time::Timestamp;
+use phalanx_common::Timestamp;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum ClockKind {

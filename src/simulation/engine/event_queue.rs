@@ -12,7 +12,7 @@
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
-use phalanx_time::Timestamp;
+use phalanx_common::Timestamp;
 
 const BUCKETS: u64 = 4_096;
 /// Each bucket spans `2^BUCKET_BITS` microseconds.

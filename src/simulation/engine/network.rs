@@ -19,13 +19,13 @@ use crate::model::tcp::RetransmitMode;
 use crate::model::traffic::NodeTraffic;
 use crate::model::violation::InvariantViolation;
 use crate::transcript::{ProcessState, Transcript};
+use phalanx_common::{Timestamp, WallClock};
 use phalanx_gossip::event::Event;
 use phalanx_gossip::member::MemberState;
 use phalanx_node::DEFAULT_RELOAD_INTERVAL;
 use phalanx_protocol::membership::{
     ContactPoint, DatagramError, EnvironmentChange, Membership, MembershipOptions,
 };
-use phalanx_time::{Timestamp, WallClock};
 use phalanx_trust::TlsContext;
 
 /// A simulated network of membership state machines, running in virtual time.

@@ -23,8 +23,8 @@ use crate::model::fabric::SYN_RETRANSMIT_TIMEOUT;
 use crate::model::nodes::NodeId;
 use crate::model::traffic::PacketKind;
 use crate::transcript::{PacketOutcome, SentPacket};
+use phalanx_common::Timestamp;
 use phalanx_gossip::swim::{PORT_CHECK_TIMEOUT, PortState};
-use phalanx_time::Timestamp;
 
 impl PortCheckSyn {
     /// Starts a port check. The node always receives exactly one result.

@@ -4,8 +4,8 @@
 use foldhash::HashMap;
 
 use crate::model::nodes::NodeId;
+use phalanx_common::Timestamp;
 use phalanx_gossip::member::{Generation, Incarnation, MemberState, MemberVersion};
-use phalanx_time::Timestamp;
 
 /// Every node's view. Stopped nodes have an empty view.
 #[derive(Debug, Default)]

@@ -12,7 +12,7 @@ use rcgen::{
 };
 
 use super::rng::derive_seed;
-use phalanx_time::Timestamp;
+use phalanx_common::Timestamp;
 use phalanx_trust::{CertLoadError, TlsContext, TlsPem};
 
 /// A certificate's validity period, inclusive at both ends.

@@ -16,7 +16,7 @@ use super::nodes::NodeId;
 use super::rng::{PacketRngs, SimRng};
 use super::traffic::{NodeTraffic, PacketKind};
 use crate::transcript::{FaultPhase, PacketOutcome, SentPacket, Transcript, TranscriptEntry};
-use phalanx_time::Timestamp;
+use phalanx_common::Timestamp;
 
 /// The combined size of the IPv4 and TCP headers, in bytes.
 const TCP_HEADERS_LEN: usize = 20 + 20;

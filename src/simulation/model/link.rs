@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::latency::Latency;
 use super::rng::{Probability, SimRng};
-use phalanx_time::Timestamp;
+use phalanx_common::Timestamp;
 
 /// The properties of a one-way link between two nodes.
 ///

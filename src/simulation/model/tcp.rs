@@ -16,8 +16,8 @@ use super::fault_rule::FaultEffect;
 use super::nodes::NodeId;
 use super::traffic::PacketKind;
 use crate::transcript::{PacketOutcome, SentPacket, Transcript};
+use phalanx_common::Timestamp;
 use phalanx_gossip::wire::hello::ConnectionSide;
-use phalanx_time::Timestamp;
 
 /// Identifies a connection. Connections are numbered in dial order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -33,9 +33,9 @@ use crate::model::rng::SimRng;
 use crate::model::tcp::{RetransmitMode, SegmentInfo, TcpEndpointId, TcpFlow, TcpTable};
 use crate::model::traffic::PacketKind;
 use crate::transcript::{ProcessState, Transcript, TranscriptDetail};
+use phalanx_common::Timestamp;
 use phalanx_gossip::member::MemberId;
 use phalanx_node::runtime::traits::NodeChange;
-use phalanx_time::Timestamp;
 
 /// The wall-clock time at the start of every run.
 const START: Timestamp = Timestamp::from_secs(1_800_000_000);

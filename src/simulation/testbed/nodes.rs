@@ -6,11 +6,11 @@ use std::sync::Arc;
 use super::processes::current_process;
 use crate::model::nodes::NodeId;
 use crate::transcript::{ChangeCause, ObservedChange, ProcessState, Transcript, TranscriptEntry};
+use phalanx_common::Timestamp;
 use phalanx_gossip::event::{Event, Severity};
 use phalanx_gossip::member::{MemberState, MemberVersion};
 use phalanx_node::runtime::traits::{NodeChange, NodeControl};
 use phalanx_protocol::membership::QuorumStatus;
-use phalanx_time::Timestamp;
 
 /// The running nodes, keyed by host.
 #[derive(Debug, Default)]

@@ -21,10 +21,10 @@ use crate::model::fabric::SYN_RETRANSMIT_TIMEOUT;
 use crate::model::nodes::NodeId;
 use crate::model::rng::SimRng;
 use crate::model::tcp::TcpEndpointId;
+use phalanx_common::Timestamp;
 use phalanx_node::runtime::traits::{
     AsyncTcpListener, AsyncTcpStream, AsyncUdpSocket, BoxedTcpStream, NodeChange, NodeRuntime,
 };
-use phalanx_time::Timestamp;
 
 /// A UDP socket's receive queue capacity, roughly matching the default Linux socket buffer.
 const DATAGRAMS_MAX: usize = 256;

@@ -21,9 +21,9 @@ use super::{CertValidity, CertificateAuthority, tls_options};
 use super::{Latency, LinkConfig, NodeId};
 use crate::engine::network::Network;
 use crate::engine::options::{NetworkOptions, plain_options};
+use phalanx_common::Timestamp;
 use phalanx_gossip::event::Event;
 use phalanx_test_support::seeds;
-use phalanx_time::Timestamp;
 
 const TEN_MS: Duration = Duration::from_millis(10);
 

@@ -9,11 +9,11 @@ use crate::model::fault_rule::{FaultRule, RuleId};
 use crate::model::nodes::NodeId;
 use crate::model::traffic::PacketKind;
 use crate::model::violation::InvariantViolation;
+use phalanx_common::Timestamp;
 use phalanx_gossip::event::{DeathCause, Event};
 use phalanx_gossip::member::{MemberState, MemberVersion};
 use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_protocol::membership::QuorumStatus;
-use phalanx_time::Timestamp;
 
 /// A single event in a run.
 #[derive(Clone, Debug, PartialEq, Eq)]

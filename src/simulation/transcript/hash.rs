@@ -1,6 +1,6 @@
 //! Hashes all the events in a run into a single number.
 
-use phalanx_time::Timestamp;
+use phalanx_common::Timestamp;
 
 /// A running hash that consumes eight bytes at a time. It is fast and platform-independent, but not
 /// cryptographically secure.

@@ -7,9 +7,9 @@ use super::entry::{
     ChangeCause, FaultPhase, ObservedChange, PacketOutcome, RefusalEntry, RefusalKind, SentPacket,
     TranscriptEntry,
 };
+use phalanx_common::Timestamp;
 use phalanx_gossip::event::Event;
 use phalanx_gossip::member::MemberState;
-use phalanx_time::Timestamp;
 
 impl fmt::Display for Transcript {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

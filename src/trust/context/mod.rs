@@ -34,7 +34,7 @@ use crate::x509::certificate::{ParsedCertificate, ValidityPeriod};
 use crate::x509::fingerprint::Fingerprint;
 use crate::x509::names::{CertNames, server_name};
 use crate::x509::peer_role::PeerRole;
-use phalanx_time::Timestamp;
+use phalanx_common::Timestamp;
 
 /// A node's credentials and truststore, validated together.
 ///

@@ -9,7 +9,7 @@ use super::{TlsContext, TlsContextInner};
 use crate::store::lint;
 use crate::verify::truststore::{check_v3_ca, is_self_signed};
 use crate::x509::fingerprint::Fingerprint;
-use phalanx_time::Timestamp;
+use phalanx_common::Timestamp;
 
 /// A certificate that is still trusted although it has been removed from the files.
 #[derive(Clone, Debug, PartialEq, Eq)]

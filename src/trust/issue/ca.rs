@@ -25,7 +25,7 @@ use crate::verify::truststore::{Truststore, check_anchor_ca};
 use crate::x509::certificate::ParsedCertificate;
 use crate::x509::peer_role::PeerRole;
 use crate::x509::pem;
-use phalanx_time::Timestamp;
+use phalanx_common::Timestamp;
 
 /// A certificate authority and its private key, held in memory.
 pub struct Ca {

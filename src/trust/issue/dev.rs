@@ -12,7 +12,7 @@ use super::{
 };
 use crate::store::options::{InlinePem, TlsConfig};
 use crate::x509::certificate::DEV_ORGANIZATION;
-use phalanx_time::Timestamp;
+use phalanx_common::Timestamp;
 
 /// An in-memory CA that issues certificates for development.
 pub struct DevCertificates {

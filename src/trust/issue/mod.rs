@@ -125,7 +125,7 @@ impl IssueError {
     }
 }
 
-phalanx_time::debug_as_text! { IssueError, remedy; }
+phalanx_common::debug_as_text! { IssueError, remedy; }
 
 #[cfg(test)]
 mod tests;

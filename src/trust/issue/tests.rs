@@ -9,7 +9,7 @@ use super::*;
 use crate::tests::cert_builder::{CertBuilder, TestKey, chain_file, permitted_dns};
 use crate::x509::pem;
 use crate::{Passphrase, PeerRole, TlsContext, TlsPem};
-use phalanx_time::Timestamp;
+use phalanx_common::Timestamp;
 
 const NOW: Timestamp = Timestamp::from_secs(1_767_225_600);
 const DAY: Duration = Duration::from_secs(86_400);

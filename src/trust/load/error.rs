@@ -197,7 +197,7 @@ pub enum CertLoadErrorKind {
     WrongPassphrase,
 }
 
-phalanx_time::debug_as_text! { CertLoadError, remedy; CertLoadErrorKind; }
+phalanx_common::debug_as_text! { CertLoadError, remedy; CertLoadErrorKind; }
 
 impl CertLoadError {
     /// Creates an error that isn't tied to a file.

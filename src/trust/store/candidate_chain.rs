@@ -14,7 +14,7 @@ use crate::verify::path::{check_end_entity, verify};
 use crate::verify::truststore::Truststore;
 use crate::x509::certificate::ParsedCertificate;
 use crate::x509::peer_role::PeerRole;
-use phalanx_time::Timestamp;
+use phalanx_common::Timestamp;
 
 /// A prospective chain file, which can be checked as if it had replaced the current one.
 pub struct CandidateChain {

@@ -18,7 +18,7 @@ use crate::verify::truststore::is_self_signed;
 use crate::x509::certificate::ParsedCertificate;
 use crate::x509::peer_role::PeerRole;
 use crate::x509::signature::{self, belongs_to};
-use phalanx_time::Timestamp;
+use phalanx_common::Timestamp;
 
 /// The certificate and key that a node authenticates with.
 #[derive(Clone)]

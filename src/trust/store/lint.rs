@@ -10,7 +10,7 @@ use crate::verify::truststore::{Truststore, check_v3_ca, is_self_signed};
 use crate::x509::certificate::ParsedCertificate;
 use crate::x509::peer_role::PeerRole;
 use crate::x509::signature;
-use phalanx_time::Timestamp;
+use phalanx_common::Timestamp;
 
 /// Returns whether `leaf` is self-signed or its issuer is in the truststore.
 pub(crate) fn lists_issuer(

@@ -7,7 +7,7 @@ use thiserror::Error;
 use crate::load::error::{PERMISSIONS_HINT, own_certificate_remedy};
 use crate::verify::anchor_origin::AnchorOrigin;
 use crate::verify::error::VerifyError;
-use phalanx_time::{Timestamp, UtcDateTime};
+use phalanx_common::{Timestamp, UtcDateTime};
 
 /// A non-fatal certificate problem that the operator should know about.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]

@@ -7,7 +7,7 @@ use rustls::pki_types::CertificateDer;
 
 use crate::x509::der::{SEQUENCE, tlv};
 use crate::{CertLoadError, TlsContext, TlsPem, TlsWarning};
-use phalanx_time::Timestamp;
+use phalanx_common::Timestamp;
 
 /// The current time in these tests, 2026-01-01.
 pub(crate) const NOW: Timestamp = Timestamp::from_secs(1_767_225_600);

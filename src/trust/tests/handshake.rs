@@ -9,7 +9,7 @@ use rustls::time_provider::TimeProvider;
 use rustls::{AlertDescription, ClientConnection, Connection, Error, ServerConnection};
 
 use super::*;
-use phalanx_time::Timestamp;
+use phalanx_common::Timestamp;
 
 #[derive(Debug)]
 struct FixedClock(Timestamp);

@@ -8,8 +8,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use phalanx_common::{Timestamp, UtcDateTime};
 use phalanx_test_support::skip;
-use phalanx_time::{Timestamp, UtcDateTime};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use serde_json::Value;

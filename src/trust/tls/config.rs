@@ -29,7 +29,7 @@ use crate::verify::truststore::Truststore;
 use crate::x509::certificate::ParsedCertificate;
 use crate::x509::peer_role::PeerRole;
 use crate::x509::signature::{algorithms, post_quantum_provider, provider};
-use phalanx_time::Timestamp;
+use phalanx_common::Timestamp;
 
 /// The ALPN protocol (RFC 7301) that both ends of a cluster connection must negotiate.
 ///

@@ -25,7 +25,7 @@ use crate::verify::verified_peer::VerifiedPeer;
 use crate::x509::certificate::sha256;
 use crate::x509::peer_role::PeerRole;
 use crate::x509::signature::{TLS13_SCHEMES, verify_message};
-use phalanx_time::Timestamp;
+use phalanx_common::Timestamp;
 
 /// A signature over a node's identity claims, made with its certificate's private key.
 #[derive(Clone, Debug, PartialEq, Eq)]

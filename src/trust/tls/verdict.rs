@@ -12,7 +12,7 @@ use crate::verify::truststore::{Truststore, check_v3_ca};
 use crate::verify::verified_peer::VerifiedPeer;
 use crate::x509::certificate::ParsedCertificate;
 use crate::x509::peer_role::PeerRole;
-use phalanx_time::Timestamp;
+use phalanx_common::Timestamp;
 
 /// How far into a chain to look for the peer's next certificate.
 const NEXT_SEARCH_MAX: usize = 8;

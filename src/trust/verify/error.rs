@@ -7,7 +7,7 @@ use thiserror::Error;
 use crate::x509::certificate::{CertificateError, ParsedCertificate};
 use crate::x509::fingerprint::Fingerprint;
 use crate::x509::peer_role::PeerRole;
-use phalanx_time::{Timestamp, UtcDateTime};
+use phalanx_common::{Timestamp, UtcDateTime};
 
 /// Error returned when a peer's certificate chain or signature is refused.
 ///
@@ -226,7 +226,7 @@ pub enum VerifyError {
     },
 }
 
-phalanx_time::debug_as_text! { VerifyError; }
+phalanx_common::debug_as_text! { VerifyError; }
 
 impl VerifyError {
     /// Returns a stable name for the cause, for use in logs, metrics, refusals and tests.

@@ -101,7 +101,7 @@ pub enum IdentityRuleError {
     Uri,
 }
 
-phalanx_time::debug_as_text! { IdentityRuleError; }
+phalanx_common::debug_as_text! { IdentityRuleError; }
 
 /// What is known so far about who a peer claims to be.
 #[derive(Clone, Copy, Debug, Default)]

@@ -21,7 +21,7 @@ use crate::x509::distinguished_name::DistinguishedName;
 use crate::x509::names::CertNames;
 use crate::x509::peer_role::PeerRole;
 use crate::x509::signature;
-use phalanx_time::Timestamp;
+use phalanx_common::Timestamp;
 
 /// The maximum number of certificates that a peer may send, including its own.
 const SENT_MAX: usize = 48;

@@ -7,7 +7,7 @@ use super::truststore::TrustedCertificate;
 use crate::x509::certificate::ParsedCertificate;
 use crate::x509::fingerprint::Fingerprint;
 use crate::x509::names::CertNames;
-use phalanx_time::Timestamp;
+use phalanx_common::Timestamp;
 
 /// Proof that a peer's certificate chain was verified, at a particular time and for a particular
 /// role.

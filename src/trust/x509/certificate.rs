@@ -21,7 +21,7 @@ use x509_parser::prelude::{ASN1Time, X509Certificate, X509Name, X509Version};
 use super::der::{BIT_STRING, DerFields, SEQUENCE, tlv};
 use super::distinguished_name::DistinguishedName;
 use super::peer_role::PeerRole;
-use phalanx_time::{Timestamp, UtcDateTime};
+use phalanx_common::{Timestamp, UtcDateTime};
 
 #[derive(Clone)]
 pub(crate) struct ParsedCertificate {

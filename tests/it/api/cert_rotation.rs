@@ -7,11 +7,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use phalanx::testing::wait_converged;
+use phalanx_common::Timestamp;
 use phalanx_node::AdminHandle;
 use phalanx_node::runtime::traits::{
     AsyncTcpListener, AsyncUdpSocket, BoxedTcpStream, NodeRuntime,
 };
-use phalanx_time::Timestamp;
 use rustls::crypto::SecureRandom;
 use tokio::time::sleep;
 

@@ -13,7 +13,7 @@ pub(crate) use ports::free_ports;
 pub(crate) use process::{ChildProcess, cargo, send_signal};
 pub(crate) use wait::{TIMEOUT, until, wait_until, with_timeout};
 
-use phalanx_time::Timestamp;
+use phalanx_common::Timestamp;
 
 /// Returns the real time, since that's what openssl dates its certificates by.
 #[expect(

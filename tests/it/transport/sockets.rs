@@ -9,6 +9,7 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
+use phalanx_common::Timestamp;
 use phalanx_gossip::wire::frame::{FRAME_HEADER_LEN, FRAME_LEN_MAX, Frame, Request};
 use phalanx_gossip::wire::hash::sha256;
 use phalanx_gossip::wire::hello::LinkSecurity;
@@ -26,7 +27,6 @@ use phalanx_node::transport::tls::sniff::UNEXPECTED_MESSAGE;
 use phalanx_node::transport::udp::{DATAGRAM_LEN_MAX, GossipSocket};
 use phalanx_node::transport::{LinkError, TransportSecurity};
 use phalanx_test_support::TestCertificate;
-use phalanx_time::Timestamp;
 use phalanx_trust::{TlsContext, TlsPem};
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;

@@ -5,8 +5,8 @@ use std::path::PathBuf;
 use super::DAY;
 use crate::term::exit::{CommandError, CommandResult};
 use crate::term::output::print;
+use phalanx_common::{Timestamp, UtcDateTime};
 use phalanx_node::wall_clock;
-use phalanx_time::{Timestamp, UtcDateTime};
 use phalanx_trust::Passphrase;
 use phalanx_trust::issue::{Ca, CaRequest, FileBatch};
 

@@ -9,11 +9,11 @@ use serde_json::{Value, json};
 use crate::commands::config::ConfigSection;
 use crate::term::exit::{CommandError, CommandResult, fail_unless};
 use crate::term::output::{OutputFormat, print, print_json};
+use phalanx_common::{Timestamp, UtcDateTime};
 use phalanx_gossip::member::MemberId;
 use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_node::transport::tls::certificate_code;
 use phalanx_node::wall_clock;
-use phalanx_time::{Timestamp, UtcDateTime};
 use phalanx_trust::{
     CertFileInspection, CertLoadError, CertificateInfo, HostnameVerification, Passphrase,
     PeerClaims, PeerRole, TlsConfig, TlsContext, VerifiedPeer, VerifyError,

@@ -10,11 +10,11 @@ use super::{DAY, absolute};
 use crate::settings::with_default_host;
 use crate::term::exit::{CommandError, CommandResult};
 use crate::term::output::print;
+use phalanx_common::{Timestamp, UtcDateTime};
 use phalanx_config::ContactPoint;
 use phalanx_config::schema::{SettingKey, table};
 use phalanx_gossip::member::{MemberId, Role};
 use phalanx_node::wall_clock;
-use phalanx_time::{Timestamp, UtcDateTime};
 use phalanx_trust::issue::{Ca, FileBatch, NodeCertRequest, NodeKey, SigningRequest};
 use phalanx_trust::{CertLoadError, Passphrase};
 

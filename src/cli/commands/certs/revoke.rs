@@ -6,8 +6,8 @@ use std::path::PathBuf;
 
 use crate::term::exit::{CommandError, CommandResult};
 use crate::term::output::print;
+use phalanx_common::UtcDateTime;
 use phalanx_node::wall_clock;
-use phalanx_time::UtcDateTime;
 use phalanx_trust::{CertFileInspection, Passphrase};
 
 #[derive(Debug, clap::Args)]

@@ -9,13 +9,13 @@ use crate::term::escape;
 use crate::term::exit::{CommandResult, fail_unless};
 use crate::term::output::{OutputFormat, print, print_json, report_warnings};
 use crate::term::terminal::ProgressLine;
+use phalanx_common::UtcDateTime;
 use phalanx_gossip::member::Role;
 use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_node::startup::dry_run::{
     ClockSkew, DryRunAttempt, DryRunFailure, DryRunReport, DryRunStep, dry_run_joins,
 };
 use phalanx_node::transport::tls::parameters::TlsParameters;
-use phalanx_time::UtcDateTime;
 
 const NO_ADDRESS: &str =
     "check initialContactPoints and your DNS records (try `getent hosts NAME`)";

@@ -24,7 +24,7 @@ use super::final_check::{CheckLength, FinalCheck};
 use crate::swim::state::index::MemberIndex;
 use crate::swim::state::suspicion::{Suspicion, Suspicions};
 use crate::swim::{MASS_FAILURE_MIN, SMALL_CLUSTER_MAX, SwimConfig};
-use phalanx_time::Timestamp;
+use phalanx_common::Timestamp;
 
 /// How many probe intervals a suspicion may be held back. This gives a burst time to find the
 /// remaining victims.

@@ -34,7 +34,7 @@ use crate::swim::probe::pings::PingPurpose;
 use crate::swim::probe::prober::ProbeHandler;
 use crate::swim::state::index::MemberIndex;
 use crate::swim::{MASS_FAILURE_MIN, SMALL_CLUSTER_MAX};
-use phalanx_time::Timestamp;
+use phalanx_common::Timestamp;
 
 /// Size of the first burst when it is triggered by timeouts.
 const BURST_SIZE_MIN: usize = 4;

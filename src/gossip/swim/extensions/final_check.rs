@@ -22,7 +22,7 @@ use crate::swim::probe::pings::PingPurpose;
 use crate::swim::probe::prober::ProbeHandler;
 use crate::swim::state::index::MemberIndex;
 use crate::swim::state::suspicion::{Suspicion, Suspicions};
-use phalanx_time::Timestamp;
+use phalanx_common::Timestamp;
 
 const CHECK_PINGS: u32 = 3;
 

@@ -16,7 +16,7 @@ use crate::swim::probe::awareness::HealthEvent;
 use crate::swim::probe::in_flight::Probe;
 use crate::swim::probe::prober::ProbeHandler;
 use crate::swim::state::index::MemberIndex;
-use phalanx_time::Timestamp;
+use phalanx_common::Timestamp;
 
 #[derive(Debug, Default)]
 pub(crate) struct LateAcks {

@@ -49,7 +49,7 @@ use crate::swim::probe::pings::PingPurpose;
 use crate::swim::probe::prober::{ProbeHandler, ProbeResult};
 use crate::swim::state::index::MemberIndex;
 use crate::swim::{DisconnectKind, PortState, Swim, SwimAction};
-use phalanx_time::Timestamp;
+use phalanx_common::Timestamp;
 
 /// Maximum number of concurrent port checks.
 const PORT_CHECKS_MAX: usize = 256;

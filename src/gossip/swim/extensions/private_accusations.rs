@@ -22,7 +22,7 @@ use crate::swim::probe::pings::PingPurpose;
 use crate::swim::probe::prober::{ProbeHandler, Prober};
 use crate::swim::state::index::MemberIndex;
 use crate::swim::state::suspicion::Suspicions;
-use phalanx_time::Timestamp;
+use phalanx_common::Timestamp;
 
 impl Prober {
     /// Returns whether the suspicion raised by a failed probe should be gossiped. Must be called

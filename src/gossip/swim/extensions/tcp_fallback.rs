@@ -13,7 +13,7 @@ use crate::swim::probe::pings::{Ping, PingPurpose};
 use crate::swim::probe::prober::ProbeHandler;
 use crate::swim::state::index::MemberIndex;
 use crate::swim::{Channel, FallbackProbeOutcome, Swim, SwimAction};
-use phalanx_time::Timestamp;
+use phalanx_common::Timestamp;
 
 impl Swim {
     /// Handles the outcome of a [`SwimAction::FallbackProbe`].

@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 use crate::swim::SwimConfig;
-use phalanx_time::Timestamp;
+use phalanx_common::Timestamp;
 
 /// The score at which a node stops trusting its own accusations.
 pub(crate) const UNHEALTHY_SCORE: u32 = 3;

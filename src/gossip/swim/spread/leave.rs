@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use crate::swim::Channel;
 use crate::swim::state::index::MemberIndex;
-use phalanx_time::Timestamp;
+use phalanx_common::Timestamp;
 
 /// Maximum number of attempts to announce a leave to each member.
 pub const LEAVE_ATTEMPTS_MAX: u32 = 5;

@@ -30,7 +30,7 @@ use crate::member::{Generation, Incarnation, Lifecycle, MemberId, MemberRecord};
 use crate::swim::context::SwimContext;
 use crate::swim::{Member, SwimAction};
 use crate::wire::update::{AccusationRef, SIGNATURE_LEN, encode_signed_body, record_body};
-use phalanx_time::Timestamp;
+use phalanx_common::Timestamp;
 
 /// How far ahead of this node's incarnation an update can be and still be refuted.
 pub const INCARNATION_JUMP_MAX: u32 = 1 << 20;

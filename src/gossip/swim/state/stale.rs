@@ -11,7 +11,7 @@
 use std::collections::BTreeSet;
 
 use super::index::MemberIndex;
-use phalanx_time::Timestamp;
+use phalanx_common::Timestamp;
 
 /// Live members whose records this node is withholding.
 #[derive(Debug, Default)]

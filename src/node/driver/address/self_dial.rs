@@ -16,9 +16,9 @@ use tokio::time::timeout;
 
 use crate::runtime::traits::{AsyncTcpStream, NodeRuntime};
 use crate::transport::tcp::ClusterListener;
+use phalanx_common::Timestamp;
 use phalanx_gossip::member::MemberId;
 use phalanx_gossip::wire::hash::sha256;
-use phalanx_time::Timestamp;
 
 /// The prefix of a self-dial, which can't be mistaken for a frame or a TLS record.
 const MAGIC: &[u8; 8] = b"phalanx?";

@@ -10,8 +10,8 @@
 use std::time::Duration;
 
 use super::own_certificate::OwnCertificate;
+use phalanx_common::Timestamp;
 use phalanx_gossip::wire::refusal::RefusalCode;
-use phalanx_time::Timestamp;
 use phalanx_trust::VerifyError;
 
 /// The difference between this node's clock and a contact point's.

@@ -1,6 +1,6 @@
 //! A summary of the node's own certificate, for dry-run reports.
 
-use phalanx_time::Timestamp;
+use phalanx_common::Timestamp;
 use phalanx_trust::{Fingerprint, TlsContext};
 
 /// The certificate that the node presents.

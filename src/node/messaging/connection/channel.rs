@@ -10,9 +10,9 @@ use tokio::time::{Instant, timeout_at};
 use super::shared::SharedSession;
 use super::stream::ByteStream;
 use super::{ChannelUsage, DeliveryStatus, MessageError};
+use phalanx_common::Timestamp;
 use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_messages::{CallId, EncodedPayload, NewCall, ProtocolViolationError, StreamId};
-use phalanx_time::Timestamp;
 
 /// What the caller waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

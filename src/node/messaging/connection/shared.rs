@@ -13,13 +13,13 @@ use tokio::time::Instant;
 use super::compression;
 use super::{IncomingCall, MessageError, OfferedStream, RemoteFailure, SessionOptions};
 use crate::runtime::traits::NodeRuntime;
+use phalanx_common::Timestamp;
 use phalanx_gossip::wire::hello::ConnectionSide;
 use phalanx_messages::wire::SessionFrame;
 use phalanx_messages::{
     COMPRESSED_LEN_MIN, CallId, Compression, DecompressError, EncodedPayload, InboundCallId,
     MessageSession, SendBuffer, SessionEvent, StreamId,
 };
-use phalanx_time::Timestamp;
 
 /// State shared between a connection's handles and its task.
 pub(super) struct SharedSession {

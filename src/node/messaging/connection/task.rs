@@ -28,9 +28,9 @@ use super::shared::{Notification, SharedSession};
 use super::{ChannelClosed, IncomingHandler, MessageIo};
 use crate::transport::handshake::BoxedStream;
 use crate::transport::{LINGER, drain};
+use phalanx_common::Timestamp;
 use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_messages::{CloseCause, CloseReason, SendBuffer};
-use phalanx_time::Timestamp;
 
 /// The smallest burst size in bytes. A new message has to wait for the current burst to be written.
 const BURST_LEN_MIN: usize = 16 * 1024;

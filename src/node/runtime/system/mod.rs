@@ -14,7 +14,7 @@ use tokio::task::spawn_blocking;
 
 use super::traits::{AsyncTcpListener, AsyncUdpSocket, BoxedTcpStream, NodeRuntime};
 use super::{SocketOptions, clock};
-use phalanx_time::Timestamp;
+use phalanx_common::Timestamp;
 use udp::SystemUdpSocket;
 
 /// The port used for route lookups. Nothing is ever sent to it.

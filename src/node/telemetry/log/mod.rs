@@ -16,10 +16,10 @@ use super::log_limiter::LogLimiter;
 use crate::error::StopReason;
 use crate::runtime::system::resource_limit_remedy;
 use crate::transport::LinkError;
+use phalanx_common::{ErrorChain, Timestamp};
 use phalanx_gossip::event::{Event, EventDetails, Severity};
 use phalanx_gossip::member::{Generation, Incarnation, MemberId};
 use phalanx_gossip::wire::refusal::RefusalCode;
-use phalanx_time::{ErrorChain, Timestamp};
 use tracing::Level;
 use tracing::field::display;
 

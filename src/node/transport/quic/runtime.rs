@@ -17,7 +17,7 @@ use tokio::task::JoinSet;
 
 use crate::runtime::socket_options::set_dual_stack;
 use crate::runtime::traits::{AsyncUdpSocket, NodeRuntime};
-use phalanx_time::Timestamp;
+use phalanx_common::Timestamp;
 
 /// Binds a UDP socket. On a real system this is quinn's own socket, which supports segmentation
 /// offload and ECN.

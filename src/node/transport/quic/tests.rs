@@ -13,9 +13,9 @@ use super::*;
 use crate::runtime::system::SystemRuntime;
 use crate::transport::handshake;
 use crate::transport::{TransportSecurity, link, tcp};
+use phalanx_common::Timestamp;
 use phalanx_gossip::wire::frame::{FRAME_MAGIC, Frame};
 use phalanx_test_support::TestCa;
-use phalanx_time::Timestamp;
 use phalanx_trust::{ClientAuth, TlsPem};
 
 /// Far longer than any step in these tests should take.

@@ -8,13 +8,13 @@ use crate::membership::context::MembershipContext;
 use crate::membership::links::LinkId;
 use crate::membership::local_member::LocalNode;
 use crate::membership::options::MembershipOptions;
+use phalanx_common::Timestamp;
 use phalanx_gossip::member::{Generation, IdentityDigest, MemberId};
 use phalanx_gossip::swim::{Channel, GossipBodyError, Member, RecordRejection, RecordVerifier};
 use phalanx_gossip::wire::frame::{SyncPageEntry, WireAccusationKind};
 use phalanx_gossip::wire::hello::IdentityClaims;
 use phalanx_gossip::wire::message::GossipBody;
 use phalanx_gossip::wire::update::{RecordRef, record_statement};
-use phalanx_time::Timestamp;
 
 impl IdentityVerifier {
     /// Passes a gossip body to the failure detector.

@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use phalanx_time::Timestamp;
+use phalanx_common::Timestamp;
 
 /// Bucket capacity, in dials.
 const BURST: u32 = 5;

@@ -16,10 +16,10 @@ use crate::membership::context::MembershipContext;
 use crate::membership::links::{
     ClosedLink, LIVENESS_PING, LinkClosure, LinkId, LinkOwner, LinkTable, hedge_at,
 };
+use phalanx_common::Timestamp;
 use phalanx_gossip::member::MemberId;
 use phalanx_gossip::wire::frame::{Reply, Request};
 use phalanx_gossip::wire::refusal::RefusalCode;
-use phalanx_time::Timestamp;
 
 /// Maximum number of times to send a request.
 const SENDS_MAX: u8 = 2;

@@ -15,11 +15,11 @@ use crate::membership::links::{
 use crate::membership::tests::Part;
 use crate::membership::tests::{NOW, add_member, node, record};
 use crate::membership::{Membership, MembershipOutput};
+use phalanx_common::Timestamp;
 use phalanx_gossip::member::{Generation, MemberId};
 use phalanx_gossip::swim::DisconnectKind;
 use phalanx_gossip::wire::frame::Request;
 use phalanx_test_support::seeds;
-use phalanx_time::Timestamp;
 
 const GENERATION: Generation = Generation::new(1);
 const OWNER: RequestOwner = RequestOwner::Metadata;

@@ -9,8 +9,8 @@ use serde::{Deserialize, Serialize};
 use super::selector::{NodeSelector, node_number};
 use super::units::DurationSpec;
 use crate::{CertValidity, CertificateAuthority, NodeCertificate, NodeId};
+use phalanx_common::Timestamp;
 use phalanx_node::DEFAULT_TRUST_OVERLAP;
-use phalanx_time::Timestamp;
 use phalanx_trust::{TlsConfig, TlsContext, TlsPem};
 
 const DAY: Duration = Duration::from_secs(86_400);

@@ -13,12 +13,12 @@ use tokio::time::sleep;
 
 use crate::tests::secs;
 use crate::{FaultEffect, FaultRule, IpProtocol, RuleId, Testbed, for_each_seed};
+use phalanx_common::Timestamp;
 use phalanx_gossip::event::DeathCause;
 use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_node::{AdminHandle, Diagnosis, Node, ProblemCode};
 use phalanx_protocol::membership::CertExpiryPolicy;
 use phalanx_test_support::{TestCa, seeds};
-use phalanx_time::Timestamp;
 use phalanx_trust::{CertificateInfo, SystemRoots, TlsConfig, certificates_from_pem};
 
 const IDS: [&str; 3] = ["1", "2", "3"];

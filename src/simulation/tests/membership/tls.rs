@@ -7,9 +7,9 @@ use rcgen::CertificateParams;
 
 use crate::tests::secs;
 use crate::{Network, NetworkOptions, NodeId, plain_options};
+use phalanx_common::Timestamp;
 use phalanx_gossip::member::MemberState;
 use phalanx_protocol::membership::MembershipOptions;
-use phalanx_time::Timestamp;
 use phalanx_trust::{PeerIdentityConfig, TlsContext, TlsPem};
 
 /// A CA that issues certificates to numbered nodes and builds their TLS contexts.

@@ -13,10 +13,10 @@ use crate::{
     FaultEffect, FaultRule, LossModel, Network, NetworkOptions, NodeId, ObservedChange,
     plain_options,
 };
+use phalanx_common::Timestamp;
 use phalanx_gossip::member::MemberState;
 use phalanx_protocol::membership::MembershipOptions;
 use phalanx_test_support::{TestCertificate, assert_doc_table, seeds};
-use phalanx_time::Timestamp;
 use phalanx_trust::{TlsContext, TlsPem};
 
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(10);

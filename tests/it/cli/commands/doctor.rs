@@ -5,7 +5,7 @@
 
 use std::process::Output;
 
-use phalanx_time::Timestamp;
+use phalanx_common::Timestamp;
 use phalanx_trust::{DevCertificates, DevNodeFiles};
 use serde_json::Value;
 

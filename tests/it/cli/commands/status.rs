@@ -138,7 +138,7 @@ fn metadata_change_keeps_own_since() {
     let since = || brokers[0].get("/members").unwrap()[0]["since"].clone();
     let before = since();
     wait_until("the next second has begun", TIMEOUT, || {
-        let now = phalanx_time::UtcDateTime(now()).to_string();
+        let now = phalanx_common::UtcDateTime(now()).to_string();
         (before != now).then_some(()).ok_or(now)
     });
     assert_eq!(ask(&fixture, 0, "metadata set zone a").0, Some(0));

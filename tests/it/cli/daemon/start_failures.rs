@@ -7,8 +7,8 @@ use std::fs;
 use std::net::{TcpListener, UdpSocket};
 use std::process::Output;
 
+use phalanx_common::Timestamp;
 use phalanx_test_support::require;
-use phalanx_time::Timestamp;
 use phalanx_trust::{DevCertificates, DevNodeFiles};
 
 use crate::cli::fixture::{BrokerFixture, BrokerSecurity, TIMEOUT, message_count, phalanx};

@@ -6,8 +6,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use phalanx_common::Timestamp;
 use phalanx_test_support::repository;
-use phalanx_time::Timestamp;
 use phalanx_trust::{CertLoadError, PeerIdentityConfig, PeerRole, TlsConfig, TlsContext};
 use rustls::pki_types::UnixTime;
 use rustls::time_provider::TimeProvider;

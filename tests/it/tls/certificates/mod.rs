@@ -17,8 +17,8 @@ mod own_certificate;
 use std::fs;
 use std::process::Command;
 
+use phalanx_common::Timestamp;
 use phalanx_gossip::wire::refusal::RefusalCode;
-use phalanx_time::Timestamp;
 use phalanx_trust::{
     CertLoadError, ClientAuth, DevCertificates, Passphrase, PeerRole, SystemRoots, TlsConfig,
     TlsContext, TlsPem, certificates_from_pem,

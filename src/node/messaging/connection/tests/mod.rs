@@ -15,9 +15,9 @@ use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::{advance, sleep, timeout};
 
 use super::*;
+use phalanx_common::Timestamp;
 use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_messages::{MessageSession, ProtocolViolationError, SendBuffer};
-use phalanx_time::Timestamp;
 
 const TEST_TIMEOUT: Duration = Duration::from_secs(20);
 

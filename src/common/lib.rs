@@ -1,4 +1,4 @@
-//! Timestamps for Phalanx's state machines.
+//! Timestamps and error formatting, shared by all Phalanx crates.
 //!
 //! The state machines never read a clock. Instead, every input takes the current time as a
 //! [`Timestamp`], so tests can use literal times and the same inputs always produce the same
@@ -10,11 +10,11 @@
 //! the system time doesn't move any deadlines. Certificate validity does depend on the wall clock,
 //! and [`WallClock`] converts between the two.
 //!
-//! The error formatting helpers [`ErrorChain`] and [`debug_as_text!`] also live here, since every
-//! crate that defines errors depends on this one.
+//! [`ErrorChain`] formats an error with its causes, and [`WithRemedy`] adds its [`Remedy`].
+//! [`debug_as_text!`] makes `Debug` print the same text.
 //!
 //! This crate has no dependencies on the rest of Phalanx. Run its tests with
-//! `cargo test -p phalanx-time`.
+//! `cargo test -p phalanx-common`.
 
 mod error_chain;
 mod utc;
