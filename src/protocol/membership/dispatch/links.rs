@@ -214,14 +214,17 @@ impl Membership {
 
     /// Puts a member connection into service and sends everything that was waiting for one.
     pub(crate) fn open_member_link(&mut self, link: &AuthenticatedLink) {
-        // An expiry or rejection only closes the connections that were already in service.
-        if !self.certificates().is_still_valid(link.peer()) {
+        // From here on, the connection is trusted for as long as the member with its id is, so the
+        // peer must be that member. A contact point that left itself out of its view isn't.
+        let (certificates, peer) = (self.certificates(), link.peer());
+        let is_trusted = certificates.is_member(peer) && certificates.is_still_valid(peer);
+        if self.context.is_tls() && !is_trusted {
             return self
                 .links
                 .close(&mut self.context, link.id(), LinkClosure::Bye);
         }
         let context = &mut self.context;
-        let member = &link.peer().id;
+        let member = &peer.id;
         self.links.promote_to_member(context.now, link);
         self.quorum.send_voters(context, link.id());
         self.links.finish_dial(context, link.id(), member);

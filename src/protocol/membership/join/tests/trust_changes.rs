@@ -32,6 +32,22 @@ fn distrusted_peer_loses_its_unfinished_join() {
 }
 
 #[test]
+fn unlisted_contact_gets_no_member_connection() {
+    let mut world = AdmissionNetwork::tls(2);
+    world.interceptor = Some(Box::new(|_, frame| {
+        if let Frame::Page { entries, .. } = frame {
+            entries.clear();
+        }
+        true
+    }));
+    world.start_join(1, 0);
+    while !world.joined(1) {
+        assert!(world.step());
+    }
+    assert_eq!(world.nodes[1].membership.links.members().count(), 0);
+}
+
+#[test]
 fn join_starts_over_after_harmless_reload() {
     let mut world = AdmissionNetwork::tls(2);
     world.start_join(1, 0);
