@@ -64,17 +64,10 @@ impl Membership {
             }
             (LinkOwner::Member(_), _, frame) => self.handle_member_frame(link, frame)?,
             (.., Frame::Bye) => self.links.close(&mut self.context, link, LinkClosure::Bye),
-            // The join has to start over, so that a new handshake either verifies the peer again or
-            // tells it exactly why it's refused.
             (LinkOwner::OutgoingJoin(_) | LinkOwner::IncomingJoin, Some(join), _)
                 if !self.certificates().is_still_valid(join.peer()) =>
             {
-                let end = if link.is_dialed() {
-                    LinkClosure::Outdated
-                } else {
-                    LinkClosure::busy(Duration::ZERO)
-                };
-                self.links.close(&mut self.context, link, end);
+                self.restart_join(link);
             }
             // Until the peer is a member, unknown frames count towards the handshake's size limit.
             (_, None, frame) | (.., frame @ Frame::Unknown { .. }) => {
@@ -260,6 +253,30 @@ impl Membership {
                 self.handle_closed(closed);
             }
         }
+    }
+
+    /// Restarts the joins whose peers we can no longer vouch for, even if they stay silent.
+    pub(crate) fn restart_untrusted_joins(&mut self) {
+        for link in self.links.ids() {
+            if let Some(LinkOwner::OutgoingJoin(_) | LinkOwner::IncomingJoin) =
+                self.links.owner(link)
+                && let Some(join) = self.links.authenticated(link)
+                && !self.certificates().is_still_valid(join.peer())
+            {
+                self.restart_join(link);
+            }
+        }
+    }
+
+    /// Makes a join start over, so that a new handshake either verifies the peer again or tells it
+    /// exactly why it's refused.
+    fn restart_join(&mut self, link: LinkId) {
+        let end = if link.is_dialed() {
+            LinkClosure::Outdated
+        } else {
+            LinkClosure::busy(Duration::ZERO)
+        };
+        self.links.close(&mut self.context, link, end);
     }
 
     /// Cleans up after a closed connection, which may in turn close others.

@@ -22,12 +22,25 @@ fn distrusted_peer_loses_its_unfinished_join() {
 
             world.nodes[n].also_trusts = None;
             world.with(n, |node| node.reload_tls(node.context.now));
-            show_progress(&mut world, n);
+            world.run();
             assert!(
                 world.closed.contains(&(n, link)),
                 "node {n} should have closed the join's connection"
             );
         }
+    }
+}
+
+#[test]
+fn expired_peer_cannot_continue_its_join() {
+    for n in [0, 1] {
+        let mut world = AdmissionNetwork::tls(2);
+        world.now = trust().not_after();
+        start_unfinished_join(&mut world);
+        let link = world.nodes[n].membership.links.ids()[0];
+        world.now += Duration::from_secs(1);
+        show_progress(&mut world, n);
+        assert!(world.closed.contains(&(n, link)));
     }
 }
 
