@@ -317,6 +317,12 @@ impl UnknownName {
     }
 }
 
+/// Returns whether a path is in the broker's, the gateway's or the management port's section.
+pub(crate) fn is_under_own_root(path: &str) -> bool {
+    let path = normalize(path);
+    OWN_ROOTS.iter().any(|root| path.starts_with(root))
+}
+
 /// Returns the key that differs from a normalized name only by a typo or by the `zeebe` prefix.
 fn misspelled_key(name: &str) -> Option<&'static SettingKey> {
     let distance = |known: &SettingKeySpelling| {

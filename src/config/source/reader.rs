@@ -2,13 +2,13 @@
 //!
 //! Matching ignores case, dots, dashes and underscores. A trailing number selects a list element.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::flatten;
 use super::origin::{FilePosition, SettingSource};
 use super::yaml::YamlNode;
 use crate::diagnostic::{Diagnostic, Diagnostics};
-use crate::lint::unknown_keys::UnknownName;
+use crate::lint::unknown_keys::{UnknownName, is_under_own_root};
 use crate::schema::{self, SettingKey, SettingKeyMatch};
 use crate::value::kind::ValueKind;
 use phalanx_gossip::member::Role;
@@ -217,8 +217,18 @@ impl<'a> ConfigSourceReader<'a> {
         root: &YamlNode,
         source_at: impl Fn(FilePosition) -> SettingSource,
     ) -> Vec<RawSettingValue> {
-        for leaf in flatten::leaves(root) {
+        let leaves = flatten::leaves(root);
+        let settings = leaves
+            .iter()
+            .filter(|leaf| schema::find(&leaf.path).is_some());
+        let used: BTreeSet<_> = settings.map(|leaf| leaf.at).collect();
+        for leaf in &leaves {
             let path = &leaf.path;
+            // A shared block such as `x-security: &security` isn't misplaced if an alias brings it
+            // to a setting.
+            if used.contains(&leaf.at) && !is_under_own_root(path) {
+                continue;
+            }
             let source = source_at(leaf.at);
             let is_section = schema::keys_below(path).next().is_some();
             if !is_section {

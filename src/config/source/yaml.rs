@@ -13,7 +13,7 @@ use super::origin::FilePosition;
 /// A node in a YAML tree.
 #[derive(Clone, Debug)]
 pub struct YamlNode {
-    /// Where the node starts.
+    /// Where the node starts. An alias has the position of the node it refers to.
     pub at: FilePosition,
     /// The node's value.
     pub content: YamlContent,
@@ -113,7 +113,7 @@ impl<'t> YamlTreeBuilder<'t> {
             }
             Event::SequenceStart(_, anchor, _) => (anchor, self.sequence(depth)?),
             Event::MappingStart(_, anchor, _) => (anchor, self.mapping(depth)?),
-            Event::Alias(anchor) => (0, self.alias(anchor, span)?),
+            Event::Alias(anchor) => return self.alias(anchor, span),
             _ => return Err(syntax(span, "expected a value")),
         };
         self.charge(NODE_SIZE, span)?;
@@ -176,14 +176,13 @@ impl<'t> YamlTreeBuilder<'t> {
         Ok(YamlContent::Mapping(entries))
     }
 
-    fn alias(&mut self, anchor: usize, span: &Span) -> Result<YamlContent, YamlSyntaxError> {
+    fn alias(&mut self, anchor: usize, span: &Span) -> Result<YamlNode, YamlSyntaxError> {
         let Some(node) = self.anchors.get(&anchor) else {
             return Err(syntax(span, "alias refers to its own anchor"));
         };
-        let size = node.size();
-        let content = node.content.clone();
-        self.charge(size, span)?;
-        Ok(content)
+        let node = node.clone();
+        self.charge(node.size(), span)?;
+        Ok(node)
     }
 
     fn charge(&mut self, more: usize, span: &Span) -> Result<(), YamlSyntaxError> {

@@ -351,3 +351,24 @@ fn phalanx_prefix_is_diagnosed_but_not_applied() {
     assert_eq!(set, [""; 0]);
     assert_suggests(&warnings, "zeebe.broker.cluster.nodeId");
 }
+
+#[test]
+fn roles_can_share_anchored_protections() {
+    let anchors = "x-security: &security {enabled: false, peerIdentity.dns: [a]}\n\
+                   clientAuth: &auth required\n";
+    let shared = format!(
+        "{anchors}\
+         zeebe.broker.network.security: {{<<: *security, clientAuth: *auth}}\n\
+         zeebe.gateway.cluster.security: *security"
+    );
+    for role in SECTIONS {
+        let (set, warnings) = load_values(role, &shared, &[]).unwrap();
+        assert!(set.iter().any(|it| it.ends_with("dns[0]=a")), "{set:?}");
+        assert!(!warnings.contains("unknown"), "{warnings}");
+    }
+    load_values(Role::Broker, anchors, &[]).expect_err("unused anchors should be rejected");
+    let misplaced = "zeebe.broker.network.clientAuth: &auth required\n\
+                     zeebe.gateway.cluster.security.clientAuth: *auth";
+    let error = load_values(Role::Broker, misplaced, &[]).unwrap_err();
+    assert_suggests(&error, "zeebe.broker.network.security.clientAuth");
+}
