@@ -15,18 +15,24 @@ use phalanx_gossip::member::Role;
 
 /// Products whose settings may have been meant to enable TLS.
 const PRODUCTS: [&str; 3] = ["zeebe", "camunda", "spring"];
-/// Prefixes that people guess from the product's name, each with the one that Phalanx reads.
-const GUESSED_PREFIXES: [(&str, &str); 3] = [
+/// Prefixes that people guess from the product's name, each with Zeebe's equivalent.
+const GUESSED_PREFIXES: [(&str, &str); 6] = [
     ("phalanxbroker", "zeebebroker"),
+    ("phalanxcluster", "zeebecluster"),
     ("phalanxgateway", "zeebegateway"),
     ("phalanxmanagement", "management"),
+    ("phalanxnetwork", "zeebenetwork"),
+    ("phalanxsecurity", "zeebesecurity"),
 ];
 /// The roots of all the settings that Phalanx reads.
 const OWN_ROOTS: [&str; 3] = ["zeebebroker", "zeebegateway", "management"];
 /// Words that can only refer to one of our protections, wherever they appear.
 const OWN_WORDS: [&str; 2] = ["peeridentity", "revokedcertificates"];
-/// Spring's settings for Zeebe's REST API, which mirror those for the management port.
-const REST_TLS_SECTION: &str = "serverssl";
+/// Spring settings that resemble those for the management port's TLS. They configure Zeebe's REST
+/// API and the actuator's login.
+const SPRING_LOOKALIKES: [&str; 2] = ["serverssl", "managementsecurityenabled"];
+/// Sections that configure connections to other services, which have their own protections.
+const FOREIGN_SECTIONS: [&str; 2] = ["zeebebrokerexporters", "zeebeclient"];
 /// Sections where any unknown key is an error.
 const SECURITY_SECTIONS: [&str; 3] = [
     "zeebebrokernetworksecurity",
@@ -120,7 +126,8 @@ impl UnknownName {
     /// Adds an error or a warning for this name.
     pub(crate) fn report(&self, role: Role, is_switch_set: bool, diagnostics: &mut Diagnostics) {
         let intended = self
-            .misplaced_key(role)
+            .nested_key(role)
+            .or_else(|| self.misplaced_key(role))
             .or(self.misspelled)
             .or_else(|| self.resembled_guard(role));
         let hint = intended.map(|key| self.did_you_mean(key));
@@ -180,7 +187,7 @@ impl UnknownName {
 
     /// Returns whether ignoring this name would remove a protection, given the key it stands for.
     fn loses_protection(&self, intended: &SettingKey) -> bool {
-        (intended.guards_access() && !self.is_in(&[REST_TLS_SECTION]))
+        (intended.guards_access() && !self.is_in(&SPRING_LOOKALIKES))
             || (intended.is(&table::CONTACT_POINTS) && self.has_token)
     }
 
@@ -240,9 +247,10 @@ impl UnknownName {
         parts.take(sections + 1)
     }
 
-    /// Returns whether the name is under one of our roots, or is a file key that names no product.
+    /// Returns whether the name configures the node itself, or is a file key that names no product.
     fn is_meant_for_us(&self) -> bool {
-        self.is_in(&OWN_ROOTS) || (self.source.is_file() && !self.is_in(&PRODUCTS))
+        (self.is_in(&["zeebe", "management"]) && !self.is_in(&FOREIGN_SECTIONS))
+            || (self.source.is_file() && !self.is_in(&PRODUCTS))
     }
 
     fn named_role(&self) -> Option<Role> {
@@ -257,6 +265,22 @@ impl UnknownName {
         schema::keys()
             .iter()
             .filter(move |key| key.section == section)
+    }
+
+    /// Returns the security setting that this file key would be, had its section not been indented
+    /// under another one, as in `zeebe.broker.data.cluster.token`.
+    fn nested_key(&self, role: Role) -> Option<&'static SettingKey> {
+        if !self.source.is_file() {
+            return None;
+        }
+        let role = self.named_role().unwrap_or(role);
+        let root = format!("zeebe{role}");
+        let mut keys = schema::keys_of(role).filter(|key| key.is_security_setting());
+        keys.find(|key| {
+            let path = normalize(&key.path);
+            let below_root = path.strip_prefix(&root).filter(|_| self.is_in(&["zeebe"]));
+            self.normalized.ends_with(below_root.unwrap_or(&path))
+        })
     }
 
     /// Returns the key this name would match if it were in the right section.
@@ -305,7 +329,8 @@ impl UnknownName {
             let is_close = rest.starts_with(stem)
                 || is_typo(stem)
                 || is_typo(&normalize(key.spec.name))
-                || name.contains(&format!("security{stem}"));
+                || name.contains(&format!("security{stem}"))
+                || (self.is_in(&["zeebe"]) && name.ends_with(&normalize(key.spec.name)));
             let is_unambiguous = self.is_in(&OWN_SECTIONS) || OWN_WORDS.contains(&stem);
             (is_close && self.is_meant_for_us()) || (is_unambiguous && name.contains(stem))
         };

@@ -72,6 +72,8 @@ fn unused_zeebe_setting_warns_without_suggestion() {
         "zeebe.broker.data.backup.azure.sasToken",
         "zeebe.broker.exporters.a.args.token",
         "zeebe.gateway.network.host",
+        "zeebe.broker.exporters.a.args.clientAuth",
+        "zeebe.client.auth.mode",
         "zeebe.token.audience",
         "zeebe.insecure.connection",
         "spring.profiles.active",
@@ -304,6 +306,31 @@ fn slip_in_any_protection_is_rejected() {
 }
 
 #[test]
+fn overindented_protection_is_rejected() {
+    for role in SECTIONS {
+        let switch = (table::TLS_ENABLED.key(role).variable.as_str(), "false");
+        for key in schema::keys_of(role).filter(|key| key.guards_access()) {
+            let path = &key.path;
+            let below_root = path.trim_start_matches(&format!("zeebe.{role}."));
+            for slip in [
+                format!("management.{path}"),
+                format!("zeebe.{role}.data.{below_root}"),
+            ] {
+                let result = load_values(role, &format!("{slip}: {VALUE}"), &[switch]);
+                assert_suggests(&result.expect_err(&slip), path);
+            }
+        }
+    }
+}
+
+#[test]
+fn spring_actuator_switch_only_warns() {
+    for outcome in outcomes("management.security.enabled", None) {
+        assert_suggests(&outcome.unwrap(), "management.server.ssl.enabled");
+    }
+}
+
+#[test]
 fn misplaced_and_misspelled_protection_is_rejected() {
     for path in [
         "zeebe.broker.network.clientAuht",
@@ -313,6 +340,13 @@ fn misplaced_and_misspelled_protection_is_rejected() {
         "zeebe.broker.network.commandApi.clientAuth",
         "zeebe.broker.net.security.clientAuth",
         "zeebe.broker.data.peerIdentity.cn",
+        "zeebe.broker.data.clientAuth",
+        "zeebe.broker.netwrok.clientAuth",
+        "zeebe.borker.network.systemRoots",
+        "zeebe.network.security.clientAuht",
+        "phalanx.network.security.clientAuth",
+        "phalanx.security.peerIdentity.dns",
+        "phalanx.cluster.token",
         "zeebe.peerIdentity.dns",
         "management.server.tls",
     ] {
