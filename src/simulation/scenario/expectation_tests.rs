@@ -176,3 +176,35 @@ fn unrelated_steps_excuse_no_deaths() {
         assert_outcome("count: 3, tls: true", &timeline, "always", entry, Fails);
     }
 }
+
+#[test]
+fn empty_initial_views_meet_no_deadline() {
+    for (nodes, condition) in [
+        (VOTERS, "seen: {who: n3, as: gone}"),
+        (VOTERS, "metadata: {who: n3, key: a}"),
+        ("count: 3, start: {every: 1s}", "views: truth"),
+    ] {
+        let entry = format!("within: 30s, {condition}");
+        assert_outcome(nodes, "", "eventually", &entry, Idle);
+    }
+}
+
+#[test]
+fn no_false_positives_needs_a_live_member() {
+    let never_joined = "{at: 0s, link: {loss: 99.99%}}";
+    let never_returned = "{at: 10s, isolate: n3, for: 15s}, {at: 24s, link: {loss: 99.9%}}";
+    for timeline in [never_joined, never_returned] {
+        let entry = "from: 40s, no_false_positives: n3";
+        assert_outcome(VOTERS, timeline, "always", entry, Idle);
+    }
+}
+
+#[test]
+fn finally_sees_changes_between_samples() {
+    // The new process replaces the old one in a single step, so no sample finds n3 dead.
+    let restart = "{at: 10s, restart: {nodes: n3}}";
+    for (after, expected) in [("0s", Fails), ("5s", Passes)] {
+        let entry = format!("after: {after}, seen: {{who: n3, as: live}}");
+        assert_outcome(VOTERS, restart, "finally", &entry, expected);
+    }
+}
