@@ -21,6 +21,7 @@ use zeroize::Zeroizing;
 
 use super::{ClientError, ClientErrorKind};
 use crate::term::error::ErrorReport;
+use crate::term::output::one_line;
 use phalanx_config::source::read_text;
 use phalanx_trust::read_certificates;
 
@@ -126,7 +127,10 @@ pub(super) fn token() -> Result<Option<(&'static str, HeaderValue)>, ClientError
 fn tls_config() -> Result<Arc<ClientConfig>, ClientErrorKind> {
     let certificates = match env::var_os(CA_VAR) {
         Some(file) => read_certificates(file.as_ref()).map_err(|error| {
-            ClientErrorKind::InvalidRequest(format!("{CA_VAR}: {error}").into())
+            ClientErrorKind::InvalidRequest(ErrorReport {
+                help: error.remedy(),
+                ..format!("{CA_VAR}: {}", one_line(&error)).into()
+            })
         })?,
         None => rustls_native_certs::load_native_certs().certs,
     };

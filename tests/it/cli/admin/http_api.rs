@@ -239,6 +239,9 @@ fn admin_server_requires_token_over_tls() {
             .args(["members", "--admin", &https]));
     assert_eq!(code, Some(1));
     assert!(err.contains("PHALANX_ADMIN_CA"), "{err}");
+    let missing_ca = [("PHALANX_ADMIN_CA", "missing.pem".to_owned())];
+    let (_, _, err) = run(phalanx(&missing_ca).args(["members", "--admin", &https]));
+    assert!(err.contains("help: check the path"), "{err}");
     let plain = request(fixture.admin_port(0), "GET", "/members");
     assert!(plain.is_err() || plain.is_ok_and(|(head, _)| !head.contains("200")));
 }
