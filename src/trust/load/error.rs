@@ -279,24 +279,6 @@ impl StdError for CertLoadError {
     }
 }
 
-impl CertSource {
-    /// Returns the name of the corresponding setting in the `security` section.
-    #[must_use]
-    pub const fn setting(self) -> &'static str {
-        match self {
-            Self::CertificateChain | Self::Certificates => "certificateChainPath",
-            Self::KeyStore => "keyStore.filePath",
-            Self::Passphrase => "privateKeyPasswordFile",
-            Self::PeerIdentity(kind) => kind.setting(),
-            Self::PrivateKey => "privateKeyPath",
-            Self::RevokedCertificates => "revokedCertificatesPath",
-            Self::SigningRequest => "--request",
-            Self::SystemRoots => "systemRoots",
-            Self::TrustedCertificates => "trustedCertificatesPath",
-        }
-    }
-}
-
 impl fmt::Display for CertSource {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.pad(match self {

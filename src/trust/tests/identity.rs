@@ -139,7 +139,10 @@ fn identity_rules_are_validated_on_load() {
         TlsContext::from_pem(&pem, NOW).map(|(_, warnings)| warnings)
     };
     let error = load(&["node-("]).unwrap_err();
-    assert_eq!(error.cert_source.setting(), "peerIdentity.commonName");
+    assert_eq!(
+        error.cert_source,
+        CertSource::PeerIdentity(IdentityRuleKind::CommonName)
+    );
     assert_eq!(error.reason(), "bad-rule");
     let loose = TlsWarning::UnescapedDot {
         pattern: "o.n".to_owned(),

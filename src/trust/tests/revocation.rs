@@ -123,7 +123,7 @@ fn revocation_file_accepts_only_hashes() {
             error.remedy().unwrap().contains("certs revoke"),
             "{error:?}"
         );
-        assert_eq!(error.cert_source.setting(), "revokedCertificatesPath");
+        assert_eq!(error.cert_source, CertSource::RevokedCertificates);
     }
 }
 
