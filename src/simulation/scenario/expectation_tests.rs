@@ -182,7 +182,7 @@ fn empty_initial_views_meet_no_deadline() {
     for (nodes, condition) in [
         (VOTERS, "seen: {who: n3, as: gone}"),
         (VOTERS, "metadata: {who: n3, key: a}"),
-        ("count: 3, start: {every: 1s}", "views: truth"),
+        ("count: 3, start: {every: 30s}", "views: truth"),
     ] {
         let entry = format!("within: 30s, {condition}");
         assert_outcome(nodes, "", "eventually", &entry, Idle);
@@ -207,4 +207,12 @@ fn finally_sees_changes_between_samples() {
         let entry = format!("after: {after}, seen: {{who: n3, as: live}}");
         assert_outcome(VOTERS, restart, "finally", &entry, expected);
     }
+}
+
+#[test]
+fn views_deadline_covers_staggered_starts() {
+    let nodes = "count: 3, start: {every: 2s}";
+    let entry = "within: 30s, views: truth";
+    assert_outcome(nodes, "", "eventually", entry, Passes);
+    assert_outcome(nodes, "{at: 0s, isolate: n3}", "eventually", entry, Fails);
 }
