@@ -37,7 +37,7 @@ impl UntrustedMembers {
         self.by_id.get(id).is_some_and(|it| it.identity == identity)
     }
 
-    fn version(&self, id: &str) -> Option<MemberVersion> {
+    pub(crate) fn version(&self, id: &str) -> Option<MemberVersion> {
         self.by_id.get(id).map(MemberRecord::version)
     }
 

@@ -109,3 +109,26 @@ fn untrusted_member_is_dropped_when_it_leaves() {
     receive(&mut swim, START, "live", &GossipMessage::Gossip, &[update]);
     assert_eq!(swim.view().hash(), before);
 }
+
+#[test]
+fn untrusted_member_can_be_forgotten() {
+    for name in ["dead", "unknown"] {
+        let mut swim = swim_with_tombstone();
+        deliver_untrusted(&mut swim, &impostor(name));
+        swim.forget(START, name).unwrap();
+        run_until(&mut swim, START + Duration::from_secs(60));
+        assert_eq!(swim.view().untrusted().count(), 0, "{name} should be gone");
+    }
+}
+
+#[test]
+fn peers_forget_untrusted_member_too() {
+    let [mut swim, mut peer] = [(); 2].map(|()| swim_with_tombstone());
+    deliver_untrusted(&mut swim, &impostor("unknown"));
+    deliver_untrusted(&mut peer, &impostor("unknown"));
+    swim.forget(START, "unknown").unwrap();
+    let request = accusation("unknown", (9, 0), AccusationKind::Forgotten, "me");
+    assert!(sends(&drain(&mut swim))[0].1.ends_with(&request));
+    receive(&mut peer, START, "live", &GossipMessage::Gossip, &[request]);
+    assert_eq!(peer.view().untrusted().count(), 0);
+}
