@@ -108,7 +108,7 @@ pub enum TlsWarning {
     },
     /// The node's certificate, or a CA above it, has been revoked.
     #[error(
-        "nodes with the same revocation file will refuse this node's certificate: {0}. Issue a \
+        "this node won't start again with its current certificate chain: {0}. Issue a \
          certificate with a new key"
     )]
     Revoked(VerifyError),
