@@ -233,8 +233,8 @@ pub enum DeathCause {
     /// partition and a power cut all look alike.
     Unresponsive,
     /// The member's host closed its connections and refuses new ones, as happens when a process
-    /// crashes or is killed. A node without a connection of its own relies on another member's
-    /// report, together with the refusal.
+    /// crashes or is killed. A node that had no connection to the member reports
+    /// [`Unresponsive`](Self::Unresponsive) instead, since firewalls refuse connections too.
     ProcessExited,
     /// A newer generation took over the member's id after a quick restart or an address change.
     /// [`Event::MemberJoined`] follows immediately.

@@ -44,6 +44,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use crate::event::DeathCause;
 use crate::member::Generation;
 use crate::swim::probe::pings::PingPurpose;
 use crate::swim::probe::prober::{ProbeHandler, ProbeResult};
@@ -72,6 +73,8 @@ pub(crate) struct PortChecks {
 enum EvidenceStrength {
     /// The process has exited.
     Proof,
+    /// Another member's report is confirmed, although a firewall could have fooled both nodes.
+    Confirmation,
     /// The process may still be running.
     Hint,
 }
@@ -89,13 +92,19 @@ enum PortCheckTrigger {
 #[derive(Clone, Copy, Debug)]
 struct ProcessExitEvidence {
     generation: Generation,
-    /// Whether a refused connection would prove that the process has exited.
-    is_proof: bool,
+    strength: EvidenceStrength,
     until: Timestamp,
     /// When the evidence was recorded. Acks to earlier pings don't show that the member is still
     /// running.
     since: Timestamp,
     witness: WitnessAckState,
+}
+
+impl ProcessExitEvidence {
+    /// Returns whether a refused connection would be enough to skip the suspicion timeout.
+    fn is_proof(&self) -> bool {
+        self.strength != EvidenceStrength::Hint
+    }
 }
 
 /// Whether a witness has confirmed that this node's own connections are working.
@@ -171,7 +180,7 @@ impl ProbeHandler<'_> {
         let is_current = self.sender.view.members.version(member).generation == generation;
         let has_proof = self
             .evidence(member)
-            .is_some_and(|evidence| evidence.is_proof);
+            .is_some_and(ProcessExitEvidence::is_proof);
         if is_current && (end == DisconnectKind::Closed || !has_proof) {
             let ttl = self.sender.context.config.failure_timeout;
             let strength = if end == DisconnectKind::Closed {
@@ -188,7 +197,7 @@ impl ProbeHandler<'_> {
     pub(crate) fn handle_death_accusation(&mut self, member: MemberIndex) {
         if self.evidence(member).is_none() {
             let ttl = self.sender.context.config.effective_probe_interval();
-            self.record_evidence(member, EvidenceStrength::Proof, ttl);
+            self.record_evidence(member, EvidenceStrength::Confirmation, ttl);
             if self
                 .start_port_check(member, PortCheckTrigger::RemoteAccusation)
                 .is_none()
@@ -198,12 +207,22 @@ impl ProbeHandler<'_> {
         }
     }
 
+    /// Returns the cause to report for a suspect that failed its final check. An accusation doesn't
+    /// say why a member died, so only this node's own evidence can show that the process exited.
+    pub(crate) fn death_cause(&self, suspect: MemberIndex) -> DeathCause {
+        let is_proven = self.sender.view.suspicions.is_proven(suspect);
+        match self.evidence(suspect).map(|evidence| evidence.strength) {
+            Some(EvidenceStrength::Proof) if is_proven => DeathCause::ProcessExited,
+            _ => DeathCause::Unresponsive,
+        }
+    }
+
     /// Repeats the port check if there is still evidence that the process has exited. Call this
     /// when a newer record clears a suspicion.
     pub(crate) fn recheck_port(&mut self, member: MemberIndex) {
         if self
             .evidence(member)
-            .is_some_and(|evidence| evidence.is_proof)
+            .is_some_and(ProcessExitEvidence::is_proof)
         {
             self.check_port(member);
         }
@@ -220,7 +239,7 @@ impl ProbeHandler<'_> {
         let (member, started_at) = self.prober.ports.running.remove(&check)?;
         let is_proof = self
             .evidence(member)
-            .is_some_and(|evidence| evidence.is_proof);
+            .is_some_and(ProcessExitEvidence::is_proof);
         let is_live = self.sender.view.members.version(member).state.is_live();
         if state == PortState::Open {
             self.record_alive(member, started_at);
@@ -251,7 +270,7 @@ impl ProbeHandler<'_> {
             .sample(&mut self.sender.context.rng, 4 * WITNESSES);
         let witnesses: Vec<_> = sampled
             .into_iter()
-            .filter(|other| self.evidence(*other).is_none_or(|it| !it.is_proof))
+            .filter(|other| self.evidence(*other).is_none_or(|it| !it.is_proof()))
             .take(WITNESSES)
             .collect();
         let deadline = self.now + self.sender.context.config.failure_timeout;
@@ -281,7 +300,7 @@ impl ProbeHandler<'_> {
     /// older evidence that the member's process has exited.
     pub(crate) fn record_alive(&mut self, member: MemberIndex, sent_at: Timestamp) {
         let evidence = self.prober.ports.evidence.get(&member);
-        if evidence.is_some_and(|evidence| evidence.is_proof && evidence.since <= sent_at) {
+        if evidence.is_some_and(|evidence| evidence.is_proof() && evidence.since <= sent_at) {
             let ttl = self.sender.context.config.effective_probe_interval();
             self.record_evidence(member, EvidenceStrength::Hint, ttl);
         }
@@ -290,7 +309,7 @@ impl ProbeHandler<'_> {
     fn record_evidence(&mut self, member: MemberIndex, strength: EvidenceStrength, ttl: Duration) {
         let evidence = ProcessExitEvidence {
             generation: self.sender.view.members.version(member).generation,
-            is_proof: strength == EvidenceStrength::Proof,
+            strength,
             until: self.now + ttl,
             since: self.now,
             witness: WitnessAckState::NotNeeded,
@@ -316,7 +335,7 @@ impl ProbeHandler<'_> {
         // There is no need to wait after a remote accusation. The accuser has either found the port
         // closed or already waited much longer than we would.
         let is_closing =
-            !is_remote_accusation && self.evidence(member).is_some_and(|it| it.is_proof);
+            !is_remote_accusation && self.evidence(member).is_some_and(|it| it.is_proof());
         let wait = if is_closing {
             CLOSING_TIME
         } else {

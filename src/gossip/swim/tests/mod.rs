@@ -68,7 +68,9 @@ fn swim_with_members(config: SwimConfig, others: &[MemberRecord]) -> Swim {
 fn declare_dead(swim: &mut Swim, name: &str) {
     let index = swim.view.members.find(name).unwrap();
     swim.view.suspicions.cancel(index);
-    let change = swim.updates(START).declare_dead(index, true);
+    let change = swim
+        .updates(START)
+        .declare_dead(index, DeathCause::Unresponsive, true);
     swim.handle_change(START, Some((index, change)));
     swim.finish(START);
 }

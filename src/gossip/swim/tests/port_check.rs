@@ -75,6 +75,17 @@ fn closed_connection_and_refused_port_prove_death() {
 }
 
 #[test]
+fn rejecting_firewall_is_not_reported_as_exit() {
+    let mut swim = swim_with_four_peers();
+    receive_death_accusation(&mut swim, START, 0);
+    assert!(is_proven(&mut swim, START, Refused));
+    run_until(&mut swim, START + 3 * PROBE_TIMEOUT);
+    let members = &swim.view.members;
+    let cause = members.member(members.find("a").unwrap()).death_cause();
+    assert_eq!(cause, Some(DeathCause::Unresponsive));
+}
+
+#[test]
 fn refused_port_alone_does_not_prove_death() {
     type Setup = fn(&mut Swim);
     let rows: [(&str, Setup, PortState, bool); 8] = [
