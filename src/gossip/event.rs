@@ -416,7 +416,7 @@ impl Event {
             Self::JoinRefused { refusal, after } => {
                 let addr = refusal.peer;
                 let message = if refusal.by_us {
-                    "this node cannot join because it refused a contact point"
+                    "refused a contact point"
                 } else {
                     "a contact point refused to let this node join"
                 };
