@@ -2,13 +2,14 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use phalanx_common::Timestamp;
 use phalanx_gossip::event::Event;
 use phalanx_gossip::member::MemberId;
 use phalanx_gossip::wire::refusal::RefusalCode;
-use phalanx_protocol::membership::Membership;
+use phalanx_protocol::membership::{Membership, Refusal};
 
 /// How long a refusal counts unless it is repeated. This is twice the maximum redial backoff.
 const REFUSAL_TTL: Duration = Duration::from_secs(1_200);
@@ -61,7 +62,7 @@ impl Incidents {
                 self.refused_by.remove(id);
             }
             Event::Refused(refusal) | Event::JoinRefused { refusal, .. }
-                if !refusal.by_us && refusal.code.is_permanent() =>
+                if locks_us_out(refusal) =>
             {
                 // Anyone can connect and send a TLS alert, so only a member's address counts.
                 let members = core.swim().members().filter(|it| it.addr() == refusal.peer);
@@ -72,6 +73,16 @@ impl Incidents {
             }
             _ => {}
         }
+    }
+
+    /// Drops the refusal from a member that has stopped answering, which would otherwise hide the
+    /// outage and outlast a repair.
+    pub(crate) fn record_unreachable(&mut self, core: &Membership, addr: SocketAddr) {
+        self.refused_by.retain(|id, _| {
+            core.swim()
+                .member(id.as_str())
+                .is_some_and(|it| it.addr() != addr)
+        });
     }
 
     /// Drops refusals that have expired or have been followed by a successful connection.
@@ -86,4 +97,14 @@ impl Incidents {
             .map(|(id, (code, _))| (id.clone(), *code))
             .collect()
     }
+}
+
+/// Returns whether a refusal keeps this node out of its own cluster. One from another cluster only
+/// shows that a former member's address has been reused.
+fn locks_us_out(refusal: &Refusal) -> bool {
+    let is_foreign = matches!(
+        refusal.code,
+        RefusalCode::ClusterNameMismatch | RefusalCode::ClusterIdMismatch
+    );
+    !refusal.by_us && refusal.is_permanent() && !is_foreign
 }

@@ -36,6 +36,8 @@ enum Incident {
     AddressLost,
     KeyCorrupted,
     OtherVoters,
+    /// Member 1 adds an identity rule that member 3 doesn't match.
+    RuledOut,
     /// These members add member 3's key to their revocation files.
     Revoked(&'static [&'static str]),
     Expired(CertExpiryPolicy),
@@ -52,7 +54,7 @@ fn incidents_are_diagnosed_until_repaired() {
     type Codes = &'static [ProblemCode];
     // The incident, the observer's problems, and member 3's problems if it is running.
     #[rustfmt::skip]
-    let rows: [(Incident, Codes, Option<Codes>); 15] = [
+    let rows: [(Incident, Codes, Option<Codes>); 16] = [
         (Killed, &[MemberExited], None),
         (Stalled, &[MemberUnresponsive], None),
         (Left, &[BrokerLeft], None),
@@ -61,6 +63,7 @@ fn incidents_are_diagnosed_until_repaired() {
         (AddressLost, &[MemberUnresponsive], Some(&[AddressUnusable, NoQuorum])),
         (KeyCorrupted, &[], Some(&[ReloadFailed])),
         (OtherVoters, &[VotersDiffer], Some(&[VotersDiffer])),
+        (RuledOut, &[MemberDistrusted], Some(&[NodeRefused])),
         (Revoked(&IDS), &[MemberDistrusted], Some(&[CertificateRevoked, NoQuorum])),
         (Revoked(&["1", "2"]), &[MemberDistrusted], Some(&[CertificateRevoked, NoQuorum])),
         (Revoked(&["1"]), &[MemberDistrusted], Some(&[CertificateRevoked])),
@@ -128,6 +131,69 @@ fn revoked_member_is_reported_until_forgotten() {
     });
 }
 
+#[test]
+#[ignore = "takes seconds without --release"]
+fn refusal_clears_when_its_sender_vanishes() {
+    for_each_seed(seeds([1]), async |network| {
+        let mut cluster = Cluster::start(network, CertExpiryPolicy::Keep).await;
+        cluster.stage(Incident::Revoked(&["1"])).await;
+        sleep(SETTLE).await;
+        cluster.assert_problems("3", &[ProblemCode::CertificateRevoked]);
+
+        cluster.network.partition(&[&["1"], &["2", "3"]]);
+        cluster.issue("3", 100 * HOUR);
+        sleep(SETTLE).await;
+        cluster.assert_problems("3", &[ProblemCode::MemberUnresponsive]);
+        Ok(())
+    });
+}
+
+#[test]
+fn foreign_cluster_at_old_address_is_ignored() {
+    for_each_seed(seeds([1]), async |network| {
+        let one = network.node("1").start().await?;
+        let _two = network.spawn("2", network.node("2").start()).await??;
+        sleep(SETTLE).await;
+        network.crash("2");
+        sleep(secs(5)).await;
+
+        let mut config = network.node("2").cluster_name("other").config()?;
+        config.contact_points.clear();
+        let _stranger = network.spawn("2", Node::start(config)).await??;
+        sleep(SETTLE).await;
+        assert_problems(&one, &[ProblemCode::MemberExited]);
+        Ok(())
+    });
+}
+
+#[test]
+fn node_is_not_ready_until_members_arrive() {
+    for_each_seed(seeds([1]), async |network| {
+        let mut config = network.node("1").config()?;
+        config.ready_members = 2;
+        let one = Node::start(config).await?;
+        sleep(SETTLE).await;
+        assert_problems(&one, &[ProblemCode::NotReady]);
+
+        let _two = network.node("2").start().await?;
+        sleep(SETTLE).await;
+        assert_problems(&one, &[]);
+        Ok(())
+    });
+}
+
+#[track_caller]
+fn assert_problems(node: &Node, expected: &[ProblemCode]) {
+    let problems = Diagnosis::of(node).problems;
+    let codes: Vec<_> = problems.iter().map(|problem| problem.code).collect();
+    assert_eq!(
+        codes,
+        expected,
+        "member {} reported {problems:?}",
+        node.id()
+    );
+}
+
 struct Cluster {
     network: Testbed,
     policy: CertExpiryPolicy,
@@ -158,18 +224,21 @@ impl Cluster {
         cluster
     }
 
-    async fn start_node(&mut self, id: &'static str, voters: &[&str]) {
-        let tls = TlsConfig {
+    fn tls(&self, id: &str) -> TlsConfig {
+        TlsConfig {
             certificate_chain: self.path(id, "pem"),
             private_key: self.path(id, "key"),
             revoked_certificates: Some(self.path(id, "revoked")),
             system_roots: SystemRoots::Off,
             ..TlsConfig::default()
-        };
+        }
+    }
+
+    async fn start_node(&mut self, id: &'static str, voters: &[&str]) {
         let builder = self
             .network
             .node(id)
-            .tls(tls)
+            .tls(self.tls(id))
             .voters(voters.iter().copied());
         let mut config = builder.config().unwrap();
         config.cluster_size = IDS.len();
@@ -218,6 +287,11 @@ impl Cluster {
                 self.network.crash("3");
                 self.start_node("3", &["3"]).await;
             }
+            Incident::RuledOut => {
+                let mut tls = self.tls("1");
+                tls.peer_identity.dns = vec!["node-1".into(), "node-2".into()];
+                self.nodes["1"].reload_tls_with(tls).await.unwrap();
+            }
             Incident::Revoked(by) => {
                 let pem = fs::read(self.path("3", "pem")).unwrap();
                 let chain = certificates_from_pem(&pem).unwrap();
@@ -239,6 +313,12 @@ impl Cluster {
                 self.network.crash("3");
                 self.start_node("3", &IDS).await;
             }
+            Incident::RuledOut => {
+                self.nodes["1"]
+                    .reload_tls_with(self.tls("1"))
+                    .await
+                    .unwrap();
+            }
             Incident::Stalled => self.network.resume("3"),
             Incident::Partitioned | Incident::Firewalled => {
                 self.network.remove_rule(self.rule.take().unwrap())
@@ -253,9 +333,7 @@ impl Cluster {
 
     #[track_caller]
     fn assert_problems(&self, id: &str, expected: &[ProblemCode]) {
-        let problems = Diagnosis::of(&self.nodes[id]).problems;
-        let codes: Vec<_> = problems.iter().map(|problem| problem.code).collect();
-        assert_eq!(codes, expected, "member {id} reported {problems:?}");
+        assert_problems(&self.nodes[id], expected);
     }
 
     #[track_caller]
