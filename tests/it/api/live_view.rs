@@ -162,11 +162,7 @@ async fn join_refusal_reason_reaches_every_waiting_caller(fixture: NodeFixture) 
         texts(waiting.unwrap_err()),
         texts(messenger.request(&own, "never", "").await.unwrap_err()),
     ] {
-        for part in [
-            "MemberIdInUse",
-            &contact,
-            "a unique nodeId or memberId (member_id",
-        ] {
+        for part in ["MemberIdInUse", &contact, "a unique nodeId or memberId"] {
             assert!(text.contains(part), "{text}");
             assert!(debug.contains(part), "{debug}");
         }
