@@ -222,12 +222,11 @@ fn can_be_pasted(line: &str) -> bool {
 /// Builds a regex that matches the entire output once its whitespace is normalized.
 fn pattern(expected: &[String]) -> Regex {
     let mut pattern = String::from(r"\A");
-    for line in expected {
-        let line = normalize_whitespace(line);
-        if line.trim_end() == "…" {
+    for line in normalize_whitespace(&expected.join("\n")).lines() {
+        if line == "…" {
             pattern += r"(?:.*\n)*?";
         } else {
-            let parts: Vec<_> = line.trim_end().split('…').map(regex_lite::escape).collect();
+            let parts: Vec<_> = line.split('…').map(regex_lite::escape).collect();
             pattern += &(parts.join(".*") + r"\n");
         }
     }
