@@ -154,9 +154,9 @@ impl NodeLog {
 
     /// Logs [`Event::Ready`] for a node whose contact points have all failed, since a plain "ready"
     /// would suggest that it had joined.
-    pub(crate) fn ready_but_alone(&self, contact_points: &str) {
+    pub(crate) fn ready_but_alone(&self, error: &str) {
         tracing::info!(
-            contact_points,
+            error,
             node = %self.node,
             remedy = "start one of the contact points, or check their hosts and ports",
             "ready, but alone: no contact point has admitted this node, so it will keep trying"

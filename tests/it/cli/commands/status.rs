@@ -80,7 +80,7 @@ fn status_warns_until_contact_point_responds() {
     assert_eq!(out.matches(';').count(), 1, "{out}");
     broker
         .process
-        .wait_for_stderr(&format!("keep trying contact_points=\"{contact}: "));
+        .wait_for_stderr(&format!("keep trying error=\"{contact}: "));
     let line = format!("cannot reach a contact point addr={contact} error=");
     broker.process.wait_for_stderr(&line);
     assert_eq!(ask(&fixture, 0, "ready").0, Some(0));
