@@ -375,11 +375,11 @@ impl CertLoadErrorKind {
     }
 }
 
-/// An unsupported certificate feature only matters to peers that have to build a path for the
-/// certificate.
+/// Says which peers would refuse a certificate, since some causes depend on the peer's own files.
 const fn refusing_peers(cause: &VerifyError) -> &'static str {
     match cause {
         VerifyError::Unsupported { .. } => "peers that don't list this certificate",
+        VerifyError::Revoked { .. } => "peers that enforce the revocation",
         _ => "every peer",
     }
 }
