@@ -486,7 +486,7 @@ impl Attack<'_> {
         let identity = cluster
             .identities
             .get(&digest)
-            .or(cluster.offered.get(&digest))?;
+            .or_else(|| cluster.offered.get(&digest))?;
         let proof = cluster.verify(identity.clone()).ok()?;
         let claims = IdentityClaims::decode(&identity.claims).unwrap();
         let statement = record_statement("blue", record.body);
