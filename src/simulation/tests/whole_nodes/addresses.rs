@@ -181,7 +181,7 @@ impl AddressFaults {
     fn choices(&self, lives: &[Life]) -> impl Iterator<Item = (Window, NodeId)> {
         let starts = lives
             .iter()
-            .map(|life| (life.started_at..=life.started_at, life.id.member));
+            .map(|life| (life.configured_at..=life.started_at, life.id.member));
         let lost = self.faults.iter().filter(|it| it.2 == Kind::LostAddress);
         starts.chain(lost.map(|(window, node, _)| {
             let extra = self

@@ -84,6 +84,8 @@ pub(super) struct LifeId {
 /// Everything recorded about one node, from start to stop.
 pub(super) struct Life {
     pub(super) id: LifeId,
+    /// When the node's initial settings were read, just before it began to start.
+    pub(super) configured_at: Duration,
     pub(super) started_at: Duration,
     /// When the program began to drain or leave.
     pub(super) retired_at: Duration,
@@ -173,9 +175,10 @@ impl History {
 }
 
 impl Life {
-    pub(super) const fn new(id: LifeId, started_at: Duration) -> Self {
+    pub(super) const fn new(id: LifeId, configured_at: Duration, started_at: Duration) -> Self {
         Self {
             id,
+            configured_at,
             started_at,
             retired_at: NEVER,
             leave: None,

@@ -100,8 +100,6 @@ pub(super) struct Member {
     pub(super) node: Node,
     /// This node's index in the history's `lives`.
     pub(super) life: usize,
-    /// When the node's initial settings were read.
-    pub(super) configured_at: Duration,
     random: Arc<Mutex<SimRng>>,
 }
 
@@ -175,7 +173,7 @@ impl Member {
             member: id,
             generation: node.local().record().generation,
         };
-        let life = Life::new(life_id, cluster.network.elapsed());
+        let life = Life::new(life_id, configured_at, cluster.network.elapsed());
         cluster.history.lock().lives.push(life);
         let life = cluster.history.lock().lives.len() - 1;
         let member = Self {
@@ -183,7 +181,6 @@ impl Member {
             id,
             node,
             life,
-            configured_at,
             random: Arc::new(random.into()),
         };
         recovery::serve(&member.node.messenger());

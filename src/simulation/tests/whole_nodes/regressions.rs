@@ -690,6 +690,38 @@ fn regressions() -> Vec<Regression> {
                       {at: 23s 261ms, restart: {down: 0s, nodes: n1}}, \
                       {at: 30s 774ms, cut: {a: n2, b: n1}, for: 223ms}]",
         },
+        // A wildcard DNS record disappeared while n6 was still testing the answer at startup, and
+        // the checks mistook n6's links for clean.
+        Regression {
+            seed: 71053,
+            setup: Setup {
+                members: 9,
+                voters: 7,
+                security: SharedCertificates(1),
+                has_names: true,
+                workload: vec![Broadcast, Leave, Renewal, Request, SlowRequests, Stream],
+                addresses: AddressFaults {
+                    public: vec![NodeId(1), NodeId(4), NodeId(5), NodeId(7)],
+                    faults: vec![
+                        (micros(0, 4_326_476), NodeId(6), ExtraAddress),
+                        (micros(14_407_782, 72_437_510), NodeId(8), MissingAnswer),
+                        (micros(2_715_057, 5_369_373), NodeId(2), StaleAnswer),
+                        (micros(6_678_106, 17_451_716), NodeId(3), WildcardAnswer),
+                    ],
+                },
+                with_initial_metadata: [0, 2, 3, 4, 7].map(NodeId).into(),
+                has_two_releases: true,
+                ..base()
+            },
+            faults: "[{at: 1s 867ms, for: 1s 354ms, leave: n1}, \
+                      {at: 4s 577ms, for: 1s 354ms, leave: n2}, \
+                      {at: 7s 287ms, for: 1s 354ms, leave: n3}, \
+                      {at: 9s 997ms, for: 1s 354ms, leave: n4}, \
+                      {at: 12s 707ms, for: 1s 354ms, leave: n5}, \
+                      {at: 15s 417ms, for: 1s 354ms, leave: n6}, \
+                      {at: 18s 127ms, for: 1s 354ms, leave: n7}, \
+                      {at: 9s 639ms, crash: n3, for: 21s 246ms}]",
+        },
     ]
 }
 

@@ -91,7 +91,7 @@ impl Member {
         let Some(arrival) = revocation.arrivals.get(&self.id) else {
             return;
         };
-        if !revocation.has_reached(self.id, self.configured_at) {
+        if !revocation.has_reached(self.id, self.record(|life| life.configured_at)) {
             while network.elapsed() < *arrival {
                 sleep(arrival.saturating_sub(network.elapsed())).await;
             }
