@@ -33,8 +33,16 @@ impl Prober {
         probe.has_nack() || self.is_credible(probe.started()) && probe.cause != ProbeCause::Burst
     }
 
-    pub(crate) fn may_gossip_death(&self, now: Timestamp, config: &SwimConfig) -> bool {
-        self.is_credible(now - config.effective_probe_interval() * 2)
+    /// Returns whether a suspect's death should be gossiped. Dead members aren't probed, so this is
+    /// the last chance for this node's probes to confirm another member's suspicion.
+    pub(crate) fn may_gossip_death(
+        &self,
+        now: Timestamp,
+        config: &SwimConfig,
+        suspect: MemberIndex,
+    ) -> bool {
+        self.probes.is_nacked(suspect)
+            || self.is_credible(now - config.effective_probe_interval() * 2)
     }
 
     /// Returns whether this node is healthy and has received an ack or nack since the given time.

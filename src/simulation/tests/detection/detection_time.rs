@@ -65,7 +65,7 @@ fn crashes_are_detected_within_second() {
 #[test]
 fn host_lost_after_network_outage_is_detected_in_time() {
     for count in [3, 4, 5] {
-        for (outage, gap) in [(3, 0), (5, 0), (5, 2), (5, 5), (7, 0)] {
+        for (outage, gap) in [(3, 0), (5, 0), (5, 2), (5, 5), (6, 0), (7, 0)] {
             for seed in seeds(1..=20) {
                 let (mut network, nodes) = idle_cluster(count, seed);
                 let cut = network.add_rule(FaultRule::everywhere(None, FaultEffect::Cut));
