@@ -8,7 +8,7 @@ use crate::tests::{detection_tolerance, median_time, secs};
 use crate::{Network, NodeId};
 use phalanx_gossip::member::MemberState;
 
-const RUNS: u64 = 7;
+const RUNS: u64 = 21;
 
 /// Forms a cluster in which node `n` uses `certificates[n]`, then silences the nodes in `silent`.
 /// Returns the median time for all survivors to declare them dead.
