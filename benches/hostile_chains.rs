@@ -39,7 +39,8 @@ fn main() {
         private_key: key.as_bytes(),
         ..TlsPem::default()
     };
-    let (node, _) = TlsContext::from_pem(&files, NOW).expect("valid files");
+    let (node, _) =
+        TlsContext::from_pem(&files, NOW).expect("the generated certificate should load");
 
     let team = Party::ca("team");
     let ordinary = [Party::leaf().signed_by(&team), team.signed_by(&root)].map(Into::into);
@@ -93,7 +94,10 @@ fn measure(node: &TlsContext, chain: &[CertificateDer<'_>]) -> (Duration, &'stat
         let outcome = result.map_or_else(|refusal| refusal.error.reason(), |_| "accepted");
         (start.elapsed(), outcome)
     };
-    (0..ROUNDS).map(round).min().expect("at least one round")
+    (0..ROUNDS)
+        .map(round)
+        .min()
+        .expect("ROUNDS should be nonzero")
 }
 
 /// Builds a chain in which every CA has validly signed every certificate, the worst case for a
@@ -143,7 +147,8 @@ impl Party {
         params.distinguished_name = DistinguishedName::new();
         params.distinguished_name.push(DnType::CommonName, name);
         params.is_ca = is_ca;
-        let key = KeyPair::generate_for(&PKCS_ECDSA_P521_SHA512).expect("a supported curve");
+        let key =
+            KeyPair::generate_for(&PKCS_ECDSA_P521_SHA512).expect("P-521 should be supported");
         Self { params, key }
     }
 
@@ -158,6 +163,6 @@ impl Party {
     fn signed_by(&self, issuer: &Self) -> rcgen::Certificate {
         let issuer = Issuer::from_params(&issuer.params, &issuer.key);
         let signed = self.params.signed_by(&self.key, &issuer);
-        signed.expect("valid parameters")
+        signed.expect("signing the certificate should succeed")
     }
 }

@@ -201,7 +201,7 @@ mod tests {
 
     async fn wait_for_event(events: &mut EventStream, wanted: impl Fn(&Event) -> bool) {
         loop {
-            match events.next().await.expect("the node runs") {
+            match events.next().await.expect("the node should be running") {
                 StreamItem::Event(event) if wanted(&event) => return,
                 _ => {}
             }

@@ -86,16 +86,19 @@ impl Runtime<FocaIdentity> for &mut FocaOutbox {
 
 impl FocaNode {
     pub(crate) fn new(members: usize) -> Self {
-        let size = NonZeroU32::new(u32::try_from(members).expect("few members"));
-        let mut config = Config::new_lan(size.expect("at least one"));
-        config.max_packet_size = NonZeroUsize::new(DATAGRAM_LEN_MAX).expect("not zero");
-        config.num_indirect_probes = NonZeroUsize::new(GossipWorkload::FAN_OUT).expect("not zero");
+        let size =
+            NonZeroU32::new(u32::try_from(members).expect("the member count should fit in a u32"));
+        let mut config = Config::new_lan(size.expect("the cluster should not be empty"));
+        config.max_packet_size =
+            NonZeroUsize::new(DATAGRAM_LEN_MAX).expect("the size limit should be nonzero");
+        config.num_indirect_probes =
+            NonZeroUsize::new(GossipWorkload::FAN_OUT).expect("the fan-out should be nonzero");
         let rng = Pcg64::seed_from_u64(1);
         let mut foca = Foca::new(FocaIdentity::new(0), config, rng, PostcardCodec);
         let mut runtime = FocaOutbox::default();
         let others = (1..=members).map(|number| Member::alive(FocaIdentity::new(number)));
         foca.apply_many(others, false, &mut runtime)
-            .expect("members are taken in");
+            .expect("foca should accept the members");
         Self { foca, runtime }
     }
 
@@ -106,7 +109,7 @@ impl FocaNode {
     pub(crate) fn handle_datagram(&mut self, datagram: &[u8]) {
         self.foca
             .handle_data(datagram, &mut self.runtime)
-            .expect("a valid datagram");
+            .expect("the datagram should be accepted");
     }
 
     /// Gossips to `num_indirect_probes` members. foca's periodic gossip works the same way but has
@@ -114,7 +117,7 @@ impl FocaNode {
     pub(crate) fn gossip(&mut self) {
         self.foca
             .gossip(&mut self.runtime)
-            .expect("updates are encoded");
+            .expect("foca should encode its updates");
     }
 
     /// Gossips until there are no updates left to send.
@@ -154,14 +157,14 @@ fn datagram(
     };
     PostcardCodec
         .encode_header(&header, &mut bytes)
-        .expect("into a vector");
-    let count = u16::try_from(subjects.len()).expect("few updates");
+        .expect("the header should encode");
+    let count = u16::try_from(subjects.len()).expect("the count should fit in a u16");
     bytes.extend(count.to_be_bytes());
     for number in subjects {
         let member = Member::new(FocaIdentity::new(*number), incarnation, State::Alive);
         PostcardCodec
             .encode_member(&member, &mut bytes)
-            .expect("into a vector");
+            .expect("the member should encode");
     }
     bytes
 }

@@ -90,7 +90,7 @@ fn known_updates(
     let their_len = their_data[0].len();
     assert!(
         our_len.max(their_len) <= DATAGRAM_LEN_MAX,
-        "{our_len} and {their_len} bytes"
+        "both payloads should fit in a datagram, got {our_len} and {their_len} bytes"
     );
     println!(
         "     {} members: datagrams of {our_len} and {their_len} bytes",
@@ -219,7 +219,8 @@ fn gossip_tick(
 
 fn mean(times: impl Iterator<Item = Duration>) -> Duration {
     let times: Vec<_> = times.collect();
-    times.iter().sum::<Duration>() / u32::try_from(times.len()).expect("few times")
+    times.iter().sum::<Duration>()
+        / u32::try_from(times.len()).expect("the count should fit in a u32")
 }
 
 /// Prints the memory used per known member.

@@ -63,7 +63,7 @@ impl PhalanxNode {
     /// Handles a datagram and drains the outputs, as a driver would.
     pub(crate) fn handle_datagram(&mut self, payload: &[u8]) {
         let result = self.membership.handle_datagram(self.now, payload);
-        result.expect("a valid datagram");
+        result.expect("the datagram should be accepted");
         self.drain();
     }
 
@@ -73,7 +73,7 @@ impl PhalanxNode {
         let mut quiet = 0;
         // Several dial timers can fire in a row between two gossip ticks.
         while quiet < 8 || self.membership.stats().updates_queued > 0 {
-            let wakeup = self.wakeup.expect("there is always a next probe");
+            let wakeup = self.wakeup.expect("a probe should be scheduled");
             quiet = if is_gossip(wakeup.timer) {
                 0
             } else {
@@ -91,8 +91,11 @@ impl PhalanxNode {
         let mut timed = 0;
         while timed < count {
             let queued = self.membership.stats().updates_queued;
-            assert!(queued > 0, "too few ticks sent one datagram per member");
-            let wakeup = self.wakeup.expect("there is always a next probe");
+            assert!(
+                queued > 0,
+                "the update backlog should last for {count} ticks"
+            );
+            let wakeup = self.wakeup.expect("a probe should be scheduled");
             let elapsed = time(1, |_| self.tick(wakeup.at));
             let is_gossip = wakeup.timer == MembershipTimer::Swim(swim::SwimTimer::Gossip);
             if is_gossip && self.outbox.len() == GossipWorkload::FAN_OUT {
@@ -101,7 +104,7 @@ impl PhalanxNode {
             }
             self.ack_pings();
         }
-        sum / u32::try_from(count).expect("few ticks")
+        sum / u32::try_from(count).expect("the count should fit in a u32")
     }
 
     /// Returns the datagrams sent since the last call.
@@ -135,8 +138,8 @@ impl PhalanxNode {
 
     fn ack_pings(&mut self) {
         for (_, payload) in self.take_sent() {
-            let request = datagram::parse(&payload).expect("our own datagram");
-            let body = GossipBody::decode(request.body).expect("our own body");
+            let request = datagram::parse(&payload).expect("the datagram should parse");
+            let body = GossipBody::decode(request.body).expect("the body should decode");
             if let GossipMessage::Ping { probe, view, .. } = body.message {
                 let generation = request.header.generation;
                 let ack = GossipMessage::Ack {
@@ -146,7 +149,7 @@ impl PhalanxNode {
                 };
                 let ack = seal(request.header.recipient, &ack, &[]);
                 let result = self.membership.handle_datagram(self.now, &ack);
-                result.expect("a valid datagram");
+                result.expect("the ack should be accepted");
                 self.drain();
             }
         }
@@ -161,11 +164,13 @@ fn joined_membership() -> (Membership, Timestamp) {
     network.start_all();
     network
         .run_for(Duration::from_secs(5))
-        .expect("no invariant is violated");
+        .expect("invariants should hold");
     assert!(network.views_are_complete());
     let now = network.now();
     (
-        network.take_membership(nodes[0]).expect("it is running"),
+        network
+            .take_membership(nodes[0])
+            .expect("the node should be running"),
         now,
     )
 }
@@ -198,10 +203,14 @@ pub(crate) fn ping(view: u64) -> Vec<u8> {
 
 /// Extracts the view digest from an ack.
 pub(crate) fn view_of_ack(ack: &[u8]) -> u64 {
-    let body = GossipBody::decode(datagram::parse(ack).expect("our own datagram").body);
-    match body.expect("our own body").message {
+    let body = GossipBody::decode(
+        datagram::parse(ack)
+            .expect("the datagram should parse")
+            .body,
+    );
+    match body.expect("the body should decode").message {
         GossipMessage::Ack { view, .. } => view,
-        other => panic!("{other:?} is not an ack"),
+        other => panic!("expected an ack, got {other:?}"),
     }
 }
 
@@ -213,7 +222,7 @@ pub(crate) fn print_mac_cost() {
     let agreement_time = time(1_000, |_| {
         std::hint::black_box(own.agree(std::hint::black_box(&agreement)));
     });
-    let pair = own.agree(&agreement).expect("both keys are valid");
+    let pair = own.agree(&agreement).expect("key agreement should succeed");
     let datagram = vec![7; DATAGRAM_LEN_MAX];
     let tag = pair.tag(&datagram);
     let sign_time = time(10_000, |_| {
@@ -230,7 +239,7 @@ pub(crate) fn print_mac_cost() {
 /// cluster size.
 fn record(number: usize, incarnation: u32) -> MemberRecord {
     MemberRecord {
-        id: MemberId::new(&format!("{number:05}")).expect("digits"),
+        id: MemberId::new(&format!("{number:05}")).expect("the id should be valid"),
         generation: generation(),
         incarnation: Incarnation::new(incarnation),
         lifecycle: Lifecycle::Active,

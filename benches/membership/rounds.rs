@@ -71,11 +71,11 @@ pub(crate) fn time(count: usize, mut call: impl FnMut(usize)) -> Duration {
     for number in 0..count {
         call(number);
     }
-    start.elapsed() / u32::try_from(count).expect("few calls")
+    start.elapsed() / u32::try_from(count).expect("the count should fit in a u32")
 }
 
 fn percentile<T: Copy + PartialOrd>(values: &[T], percent: usize) -> T {
     let mut sorted = values.to_vec();
-    sorted.sort_by(|one, other| one.partial_cmp(other).expect("times are numbers"));
+    sorted.sort_by(|one, other| one.partial_cmp(other).expect("timings should not be NaN"));
     sorted[(sorted.len() - 1) * percent / 100]
 }

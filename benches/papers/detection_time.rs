@@ -512,14 +512,14 @@ fn cluster(
 fn form(network: &mut Network, seed: u64, quiet: Duration) -> Result<(), InvariantViolation> {
     network.start_all();
     let formed = network.run_until(120 * SECOND, SECOND / 2, Network::views_are_complete)?;
-    assert!(formed.is_some(), "seed {seed}: the cluster does not form");
+    assert!(formed.is_some(), "seed {seed}: the cluster should form");
     let phase = Duration::from_millis(seed * 37 % 2_000);
     network.run_for(quiet + phase)
 }
 
 /// Splits off `count` nodes, chosen by the seed, from the rest.
 fn split_nodes(nodes: &[NodeId], count: usize, seed: u64) -> (Vec<NodeId>, Vec<NodeId>) {
-    let first = usize::try_from(seed).expect("a small number") * 7 % nodes.len();
+    let first = usize::try_from(seed).expect("the seed should fit in a usize") * 7 % nodes.len();
     let mut rotated = nodes.to_vec();
     rotated.rotate_left(first);
     let others = rotated.split_off(count);
@@ -563,7 +563,9 @@ fn grid(run: u64) -> Result<f64, InvariantViolation> {
     const MEMBERS: [u32; 8] = [3, 4, 5, 7, 10, 14, 20, 30];
     const LOSSES: [u32; 7] = [30, 40, 50, 60, 70, 80, 90];
     const CUTS: [u64; 6] = [5, 8, 12, 20, 35, 60];
-    let pick = |count: usize, of: u64| usize::try_from(of % count as u64).expect("a small number");
+    let pick = |count: usize, of: u64| {
+        usize::try_from(of % count as u64).expect("the index should fit in a usize")
+    };
     let members = MEMBERS[pick(MEMBERS.len(), run)];
     let fault = pick(
         2 * LOSSES.len() + 2 + CUTS.len(),
@@ -707,7 +709,7 @@ fn lost_rack(
 ) -> Result<LostRack, InvariantViolation> {
     type Run = (u32, usize, Security, u64);
     static CACHE: Mutex<BTreeMap<Run, LostRack>> = Mutex::new(BTreeMap::new());
-    let cache = || CACHE.lock().expect("no thread panics with this lock");
+    let cache = || CACHE.lock().expect("the lock should not be poisoned");
     let run = (members, gone, security, seed);
     if let Some(figures) = cache().get(&run) {
         return Ok(*figures);

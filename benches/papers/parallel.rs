@@ -11,13 +11,13 @@ pub(crate) fn map<I: Sync, O: Send>(inputs: &[I], run: impl Fn(&I) -> O + Sync) 
     let done = Mutex::new(Vec::new());
     let work = || {
         loop {
-            let Some((index, input)) = next.lock().expect("no thread panics with the lock").next()
+            let Some((index, input)) = next.lock().expect("the lock should not be poisoned").next()
             else {
                 return;
             };
             let output = run(input);
             done.lock()
-                .expect("no thread panics with the lock")
+                .expect("the lock should not be poisoned")
                 .push((index, output));
         }
     };
@@ -26,7 +26,7 @@ pub(crate) fn map<I: Sync, O: Send>(inputs: &[I], run: impl Fn(&I) -> O + Sync) 
             scope.spawn(work);
         }
     });
-    let mut done = done.into_inner().expect("no thread panics with the lock");
+    let mut done = done.into_inner().expect("the lock should not be poisoned");
     done.sort_unstable_by_key(|(index, _)| *index);
     done.into_iter().map(|(_, output)| output).collect()
 }

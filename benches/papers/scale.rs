@@ -56,7 +56,7 @@ pub(crate) fn run(count: u32, tls: bool, uncut: bool) {
     let joining = time_until_only(&mut network, &nodes);
     println!("all know each other {joining:.1?} after the last start");
     let rest = Duration::from_secs(14).saturating_sub(joining);
-    network.run_for(rest).expect("no invariant is violated");
+    network.run_for(rest).expect("invariants should hold");
     report(&network, "joined");
     let pairs = nodes.len() * (nodes.len() - 1);
     println!("{} bytes a pair", (ALLOCATOR.allocated() - before) / pairs);
@@ -66,7 +66,7 @@ pub(crate) fn run(count: u32, tls: bool, uncut: bool) {
         report(&network, "at rest");
         let connections = mean_connections(&network, &nodes);
         println!("a node sends {bytes:.0} bytes a second, and has {connections:.0} connections");
-        let (killed, left) = nodes.split_last().expect("there are nodes");
+        let (killed, left) = nodes.split_last().expect("the cluster should not be empty");
         network.crash(*killed);
         let took = time_until_only(&mut network, left);
         println!("all know of a killed process after {took:.2?}");
@@ -113,13 +113,15 @@ fn time_until_only(network: &mut Network, nodes: &[NodeId]) -> Duration {
     };
     let limit = Duration::from_secs(300);
     let took = network.run_until(limit, Duration::from_millis(20), is_known);
-    took.expect("no invariant is violated")
-        .expect("the views become right")
+    took.expect("invariants should hold")
+        .expect("the views should converge")
 }
 
 fn mean_connections(network: &Network, nodes: &[NodeId]) -> f64 {
     mean(nodes, |node| {
-        let membership = network.membership(*node).expect("the node runs");
+        let membership = network
+            .membership(*node)
+            .expect("the node should be running");
         membership.stats().links as u64
     })
 }
@@ -142,10 +144,13 @@ pub(crate) fn print_costs(sizes: &[u32], tls: bool) {
 fn costs(count: u32, tls: bool) -> Vec<(&'static str, String)> {
     let memory = memory_at_rest(count, tls);
     let (mut network, all) = new_cluster(count + 1, tls);
-    let (joiner, nodes) = all.split_last().expect("there are nodes");
+    let (joiner, nodes) = all.split_last().expect("the cluster should not be empty");
     start_nodes(&mut network, nodes);
     run_for(&mut network, SETTLE_SECS);
-    assert!(network.views_are_complete(), "{count} nodes have joined");
+    assert!(
+        network.views_are_complete(),
+        "all {count} nodes should have joined"
+    );
 
     let rest = traffic_during(&mut network, nodes, WINDOW_SECS);
     let rest_bytes = mean(&rest, |sent| sent.bytes);
@@ -238,7 +243,7 @@ fn mean<T>(items: &[T], value: impl Fn(&T) -> u64) -> f64 {
 fn run_for(network: &mut Network, secs: u32) {
     network
         .run_for(Duration::from_secs(secs.into()))
-        .expect("no invariant is violated");
+        .expect("invariants should hold");
 }
 
 /// Creates nodes that share one contact point, without starting them.
@@ -265,7 +270,7 @@ fn start_nodes(network: &mut Network, nodes: &[NodeId]) {
     };
     for node in nodes {
         network.start(*node);
-        network.run_for(step).expect("no invariant is violated");
+        network.run_for(step).expect("invariants should hold");
     }
 }
 
@@ -277,7 +282,9 @@ pub(crate) fn add_tls_nodes(network: &mut Network, count: u32) -> Vec<NodeId> {
     let mut ca = CertificateAuthority::new(1, "authority", validity);
     let mut add = |number| {
         let certificate = ca.issue("node", validity, &[]);
-        let trust = certificate.load(None, now).expect("a certificate of ours");
+        let trust = certificate
+            .load(None, now)
+            .expect("the generated certificate should load");
         let contact = tls_options(0, &trust).local.advertised;
         network.add_node(
             tls_options(number, &trust),

@@ -51,7 +51,8 @@ impl SwimExperimentSetup {
             gossip_interval: NEVER,
             probe_interval: PERIOD,
             probe_timeout: PERIOD / 4,
-            suspect_probes: NonZeroUsize::new(self.relays + 1).expect("at least one"),
+            suspect_probes: NonZeroUsize::new(self.relays + 1)
+                .expect("the count should be nonzero"),
             suspicion_confirmations: 0,
             suspicion_floor: self.suspicion.min(PERIOD),
             sync_interval: NEVER,
@@ -76,8 +77,8 @@ impl SwimGroup {
         let formed = group
             .network
             .run_until(PERIOD * 60, PERIOD / 20, Network::views_are_complete)
-            .expect("no invariant is violated");
-        assert!(formed.is_some(), "seed {seed}: the group does not form");
+            .expect("invariants should hold");
+        assert!(formed.is_some(), "seed {seed}: the cluster should form");
         let no_connections = FaultRule::everywhere(Some(IpProtocol::Tcp), FaultEffect::Cut);
         group.network.add_rule(no_connections);
         group.run(40);
@@ -97,7 +98,7 @@ impl SwimGroup {
     }
 
     fn join(&mut self, setup: SwimExperimentSetup) {
-        let number = u32::try_from(self.nodes.len()).expect("few nodes");
+        let number = u32::try_from(self.nodes.len()).expect("the member count should fit in a u32");
         let mut options = plain_options(number);
         options.params = setup.swim_config();
         let contact = plain_options(0).local.advertised;
@@ -110,7 +111,7 @@ impl SwimGroup {
     pub(crate) fn run(&mut self, periods: u32) {
         self.network
             .run_for(PERIOD * periods)
-            .expect("no invariant is violated");
+            .expect("invariants should hold");
     }
 
     fn add_loss(&mut self, percent: u32) {
@@ -182,7 +183,7 @@ pub(crate) fn crashes(members: u32, seed: u64) -> Vec<CrashDetectionResult> {
             group
                 .network
                 .run_for(pause)
-                .expect("no invariant is violated");
+                .expect("invariants should hold");
             crash(&mut group, setup)
         })
         .collect()
@@ -253,7 +254,7 @@ pub(crate) fn false_detections(loss: u32, relays: usize, periods: u32) -> f64 {
 /// either directly or through any relay.
 pub(crate) fn expected_false_detections(loss: u32, relays: usize) -> f64 {
     let q = 1.0 - f64::from(loss) / 100.0;
-    let exponent = i32::try_from(relays).expect("few relays");
+    let exponent = i32::try_from(relays).expect("the relay count should fit in an i32");
     (1.0 - q.powi(2)) * (1.0 - q.powi(4)).powi(exponent)
 }
 
@@ -270,15 +271,9 @@ pub(crate) fn group_under_loss(suspicion: Duration, seed: u64) -> usize {
     for _ in 0..setup.members {
         group.join(setup);
         let gap = Duration::from_secs(5);
-        group
-            .network
-            .run_for(gap)
-            .expect("no invariant is violated");
+        group.network.run_for(gap).expect("invariants should hold");
     }
     let rest = Duration::from_secs(175 - 85);
-    group
-        .network
-        .run_for(rest)
-        .expect("no invariant is violated");
+    group.network.run_for(rest).expect("invariants should hold");
     group.network.live_members_seen_by(group.nodes[0])
 }

@@ -28,7 +28,9 @@ pub fn chain(bytes: &[u8]) {
     };
     for role in [PeerRole::Client, PeerRole::Server] {
         if let Ok(peer) = trust.verify_claims(&presented, role, &claim, *now) {
-            let known = trust.verify_peer(chain, role, *now).expect("our own chain");
+            let known = trust
+                .verify_peer(chain, role, *now)
+                .expect("our own chain should verify");
             assert_eq!(peer.key_sha256(), known.key_sha256());
             assert_eq!(peer.subject(), known.subject());
         }
@@ -47,7 +49,7 @@ pub fn pem(bytes: &[u8]) {
         assert!(!certificates.is_empty());
         let text = certificates_to_pem(&certificates);
         let again = certificates_from_pem(text.as_bytes());
-        assert_eq!(again.expect("what was just encoded"), certificates);
+        assert_eq!(again.expect("re-encoded PEM should parse"), certificates);
     }
 }
 
@@ -89,7 +91,8 @@ static FIXTURE: LazyLock<CertFixture> = LazyLock::new(|| {
     };
     // A time in 2030, well within rcgen's default validity of 1975 to 4096.
     let now = Timestamp::from_secs(1_900_000_000);
-    let (trust, _) = TlsContext::from_pem(&pem, now).expect("certificates that were just made");
+    let (trust, _) =
+        TlsContext::from_pem(&pem, now).expect("the generated certificate should load");
     CertFixture {
         chain: trust.chain().to_vec(),
         trust,
@@ -104,14 +107,19 @@ fn node_pem_files() -> [String; 2] {
     ca.is_ca = IsCa::Ca(BasicConstraints::Constrained(1));
     ca.key_usages = vec![KeyUsagePurpose::KeyCertSign];
     ca.serial_number = Some(SerialNumber::from(1));
-    let ca = CertifiedIssuer::self_signed(ca, key(1)).expect("an authority");
-    let mut node = CertificateParams::new(["1.a.test".to_owned()]).expect("a name");
+    let ca = CertifiedIssuer::self_signed(ca, key(1)).expect("self-signing the CA should succeed");
+    let mut node =
+        CertificateParams::new(["1.a.test".to_owned()]).expect("the DNS name should be valid");
     node.distinguished_name.push(DnType::CommonName, "node-1");
-    let uri = "spiffe://a.test/1".try_into().expect("a URI");
+    let uri = "spiffe://a.test/1"
+        .try_into()
+        .expect("the URI should be valid");
     node.subject_alt_names.push(SanType::URI(uri));
     node.serial_number = Some(SerialNumber::from(2));
     let node_key = key(2);
-    let node = node.signed_by(&node_key, &ca).expect("a certificate");
+    let node = node
+        .signed_by(&node_key, &ca)
+        .expect("signing the certificate should succeed");
     let chain = certificates_to_pem(&[node.der().clone(), ca.der().clone()]);
     [chain, node_key.serialize_pem()]
 }
@@ -124,13 +132,14 @@ fn key(secret: u8) -> KeyPair {
     ];
     let der = [&header[..], &[secret; 32]].concat();
     let der = PrivatePkcs8KeyDer::from(der);
-    KeyPair::from_pkcs8_der_and_sign_algo(&der, &rcgen::PKCS_ED25519).expect("a key")
+    KeyPair::from_pkcs8_der_and_sign_algo(&der, &rcgen::PKCS_ED25519).expect("the key should parse")
 }
 
 /// Returns seed inputs based on the trusted chain.
 #[must_use]
 pub fn seeds() -> Vec<Vec<u8>> {
-    let chain: Vec<_> = certificates_from_pem(node_pem_files()[0].as_bytes()).expect("a chain");
+    let chain: Vec<_> = certificates_from_pem(node_pem_files()[0].as_bytes())
+        .expect("the generated chain should parse");
     vec![
         chain.iter().flat_map(|one| one.to_vec()).collect(),
         chain[0].to_vec(),

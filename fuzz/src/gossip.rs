@@ -43,7 +43,7 @@ fn check_body(bytes: &[u8]) {
     };
     let mut message = Vec::new();
     encode_message(&body.message, &mut message);
-    let again = GossipBody::decode(&message).expect("a message that was just encoded");
+    let again = GossipBody::decode(&message).expect("a re-encoded message should decode");
     assert_eq!(again.message, body.message);
     for update in body.updates().flatten() {
         check_update(&update);
@@ -60,7 +60,7 @@ fn check_update(update: &UpdateRef<'_>) {
             assert!(record.encoded.len() <= RECORD_LEN_MAX);
             let bytes = encode_record(&record.to_record(), record.signature);
             let Ok((UpdateRef::Record(again), len)) = decode_update(&bytes) else {
-                panic!("a record that was just encoded");
+                panic!("a re-encoded record should decode");
             };
             assert_eq!(len, bytes.len());
             assert_eq!(again.to_record(), record.to_record());
@@ -89,13 +89,15 @@ pub fn frame(bytes: &[u8]) {
     let Ok(frame) = Frame::decode(header, payload) else {
         return;
     };
-    let encoded = frame.encode().expect("the frame fits");
+    let encoded = frame.encode().expect("the frame should encode");
     assert!(
         encoded.len() <= bytes.len(),
-        "nothing is shorter than our own encoding"
+        "re-encoding should not make a frame longer"
     );
-    let (header, payload) = encoded.split_first_chunk().expect("an encoded frame");
-    let header = FrameHeader::decode(header).expect("an encoded header");
+    let (header, payload) = encoded
+        .split_first_chunk()
+        .expect("the frame should start with a header");
+    let header = FrameHeader::decode(header).expect("the header should decode");
     assert_eq!(header.len, payload.len());
     assert_eq!(Frame::decode(header, payload).as_ref(), Ok(&frame));
     check_frame_contents(&frame);
@@ -140,7 +142,7 @@ fn check_delta(delta: &MetadataDelta) {
         assert_eq!(
             metadata,
             Metadata::default(),
-            "a refused delta changes nothing"
+            "a rejected delta should change nothing"
         );
     }
 }
@@ -186,7 +188,7 @@ pub fn datagram_seeds() -> Vec<Vec<u8>> {
 #[must_use]
 pub fn frame_seeds() -> Vec<Vec<u8>> {
     let join = JoinId([5; 16]);
-    let id = MemberId::new("1").expect("an id");
+    let id = MemberId::new("1").expect("the id should be valid");
     let hello = Hello {
         protocols: ProtocolRange::CURRENT,
         cluster: "zeebe-cluster".to_owned(),
@@ -311,7 +313,7 @@ pub fn frame_seeds() -> Vec<Vec<u8>> {
     ];
     frames
         .iter()
-        .map(|frame| frame.encode().expect("the frame fits"))
+        .map(|frame| frame.encode().expect("the frame should encode"))
         .flat_map(|bytes| [with_unknown_field(bytes.clone()), bytes])
         .collect()
 }
@@ -324,7 +326,7 @@ fn with_unknown_field(mut bytes: Vec<u8>) -> Vec<u8> {
 
 fn record() -> MemberRecord {
     MemberRecord {
-        id: MemberId::new("gateway-1").expect("an id"),
+        id: MemberId::new("gateway-1").expect("the id should be valid"),
         generation: Generation::new(1_700_000_000_000),
         incarnation: Incarnation::new(3),
         lifecycle: Lifecycle::Active,

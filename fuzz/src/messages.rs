@@ -120,8 +120,8 @@ fn check_frames(bytes: &[u8]) {
     for (header, frame) in frames(bytes) {
         let encoded = encode(header.id, &frame);
         let again = SessionFrameHeader::decode(&encoded)
-            .expect("a header")
-            .expect("all of it");
+            .expect("the header should decode")
+            .expect("the header should be complete");
         assert_eq!((again.kind, again.id), (header.kind, header.id));
         let payload = Bytes::from(encoded).slice(HEADER_LEN..);
         assert_eq!(SessionFrame::decode(again.kind, payload), Ok(frame));
@@ -151,7 +151,7 @@ pub fn seeds() -> Vec<Vec<u8>> {
         remaining_ms: 1_000,
         encoding: PayloadEncoding::Gzip,
         len: 5_000,
-        wire_len: u32::try_from(compressed.bytes.len()).expect("a short message"),
+        wire_len: u32::try_from(compressed.bytes.len()).expect("the length should fit in a u32"),
     };
     let plain = RequestHead {
         encoding: PayloadEncoding::Plain,

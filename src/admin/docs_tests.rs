@@ -47,7 +47,7 @@ fn openapi_document_matches_routes_and_types() {
     }
     assert!(
         found == expected,
-        "out of date: UPDATE_DOCS=1 cargo test docs"
+        "openapi.json is out of date; run `UPDATE_DOCS=1 cargo test docs`"
     );
 }
 

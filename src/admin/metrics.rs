@@ -71,8 +71,17 @@ mod tests {
     fn metric_names_follow_prometheus_conventions() {
         fn check<R>(rows: &[MetricDefinition<R>]) {
             for row in rows {
-                assert!(row.name.starts_with("phalanx_"), "{}", row.name);
-                assert!(row.help.ends_with('.'), "{}: {}", row.name, row.help);
+                assert!(
+                    row.name.starts_with("phalanx_"),
+                    "{} should start with `phalanx_`",
+                    row.name
+                );
+                assert!(
+                    row.help.ends_with('.'),
+                    "the help for {} should end with a period: {}",
+                    row.name,
+                    row.help
+                );
                 let is_counter = matches!(row.read, MetricKind::Counter(_));
                 assert_eq!(row.name.ends_with("_total"), is_counter, "{}", row.name);
             }

@@ -283,7 +283,12 @@ mod tests {
         for _ in 0..20 {
             // Kubernetes probes time out after one second by default.
             let response = timeout(Duration::from_secs(1), is_healthy(addr));
-            assert!(response.await.expect("an answer in time").unwrap());
+            assert!(
+                response
+                    .await
+                    .expect("the health check should respond in time")
+                    .unwrap()
+            );
         }
         drop(clients);
         node.abort().await;

@@ -710,12 +710,12 @@ mod tests {
         for (at, (name, meaning)) in Event::ALL.iter().enumerate() {
             assert!(
                 meaning.ends_with('.') && !meaning.contains("  "),
-                "{name}: {meaning}"
+                "{name} should be described in a well-formed sentence: {meaning}"
             );
             let mut others = Event::ALL[at + 1..].iter();
             assert!(
                 others.all(|(_, other)| other != meaning),
-                "{name}: {meaning}"
+                "{name} should have a unique description: {meaning}"
             );
         }
     }

@@ -62,14 +62,16 @@ impl ExtendedStream {
     }
 
     fn extend_frame(&mut self) -> Option<()> {
-        let header = FrameHeader::decode(self.incomplete.first_chunk()?).expect("a valid header");
+        let header =
+            FrameHeader::decode(self.incomplete.first_chunk()?).expect("the header should decode");
         let mut bytes = self.take(FRAME_HEADER_LEN + header.len)?;
-        let frame = Frame::decode(header, &bytes[FRAME_HEADER_LEN..]).expect("a valid frame");
+        let frame =
+            Frame::decode(header, &bytes[FRAME_HEADER_LEN..]).expect("the frame should decode");
         if !frame.is_handshake() {
             let (kind, len) = (FRAME_KIND, FIELD.len());
             let reserved = Frame::Unknown { kind, len }
                 .encode()
-                .expect("the frame is within the size limit");
+                .expect("the frame should encode");
             self.extended.extend(reserved);
         }
         // A body ends with its list of updates, so it can only be extended with new updates.
@@ -83,10 +85,11 @@ impl ExtendedStream {
     }
 
     fn extend_session_frame(&mut self) -> Option<()> {
-        let header = SessionFrameHeader::decode(&self.incomplete).expect("a valid header")?;
+        let header =
+            SessionFrameHeader::decode(&self.incomplete).expect("the header should decode")?;
         let mut bytes = self.take(HEADER_LEN + header.len)?;
         let payload = Bytes::copy_from_slice(&bytes[HEADER_LEN..]);
-        let frame = SessionFrame::decode(header.kind, payload).expect("a valid frame");
+        let frame = SessionFrame::decode(header.kind, payload).expect("the frame should decode");
         let field: &[u8] = match &frame {
             SessionFrame::Settings(_) => &SETTING,
             // These frames end with a string or data, so nothing can be appended.

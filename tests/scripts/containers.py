@@ -86,8 +86,8 @@ def run_scenario(engine):
     began = time.monotonic()
     brokers[0].stop(15)
     took = time.monotonic() - began
-    assert brokers[0].exit_code() == 0, f"exit code {brokers[0].exit_code()}"
-    assert took < 15, f"the broker took {took:.1f} s to stop"
+    assert brokers[0].exit_code() == 0, f"expected exit code 0, got {brokers[0].exit_code()}"
+    assert took < 15, f"the broker should stop within 15 s, took {took:.1f} s"
     for broker in brokers[1:]:
         broker.wait_for_states({"0": "left"})
     print(f"the stopped broker left the cluster and exited with code 0 after {took:.1f} s")
@@ -241,7 +241,7 @@ class Container:
         """Runs the image's health check the same way the container engine would."""
         result = self.run("inspect", "--format", "{{json .Config.Healthcheck.Test}}", self.name)
         form, *command = json.loads(result.stdout)
-        assert form == "CMD", form
+        assert form == "CMD", f"the health check should use the exec form, got {form}"
         # A broker may be visible to its peers before it is ready.
         deadline = time.monotonic() + TIMEOUT
         while self.run("exec", self.name, *command, check=False).returncode != 0:

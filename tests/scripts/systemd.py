@@ -120,7 +120,7 @@ def run_scenario():
     inside("systemctl", "stop", UNIT)
     ended = [unit_property(name) for name in ["ActiveState", "Result", "ExecMainCode", "ExecMainStatus"]]
     # An ExecMainCode of 1 means CLD_EXITED.
-    assert ended == ["inactive", "success", "1", "0"], ended
+    assert ended == ["inactive", "success", "1", "0"], f"the unit should stop cleanly, got {ended}"
     # The last lines may not reach the journal until after the process has exited.
     journal = ["journalctl", "--no-pager", "-o", "cat", "-u", UNIT]
     until("the broker to log that it left the cluster", lambda: "left the cluster" in inside(*journal).stdout)

@@ -17,7 +17,7 @@ pub fn assert_doc_table(page: &str, name: &str, expected: &str) {
     } else {
         assert!(
             text == expected,
-            "{page} is out of date: UPDATE_DOCS=1 cargo test docs -- --include-ignored"
+            "{page} is out of date; run `UPDATE_DOCS=1 cargo test docs -- --include-ignored`"
         );
     }
 }

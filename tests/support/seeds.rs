@@ -24,7 +24,7 @@ use std::env;
 pub fn seeds(all: impl IntoIterator<Item = u64>) -> impl ExactSizeIterator<Item = u64> {
     let chosen = choose(env::var("PHALANX_SEEDS").ok().as_deref(), all);
     let chosen =
-        chosen.expect("PHALANX_SEEDS is `all`, a count such as 100, or a range such as 7..9");
+        chosen.expect("PHALANX_SEEDS must be `all`, a count such as 100, or a range such as 7..9");
     chosen
         .into_iter()
         .inspect(|seed| println!("PHALANX_SEEDS={seed}..{seed}"))

@@ -54,7 +54,7 @@ async fn phalanx() -> Result<(), BoxError> {
     }
     let set = async |member: usize, key: &str, value: &str| {
         let changed = nodes[member].set_metadata(key, value).await;
-        changed.expect("it is within the limits");
+        changed.expect("the metadata should be within the size limit");
     };
     let is_known = async |member: usize, key: &str, value: &str| {
         let owner = nodes[member].local().id().clone();

@@ -87,7 +87,7 @@ impl BenchFixture {
             // Longer than any benchmark runs.
             idle_timeout: Duration::from_secs(3_600),
             // The slow-streams benchmark opens more streams than the default allows.
-            streams_max: NonZeroU32::new(32).expect("not zero"),
+            streams_max: NonZeroU32::new(32).expect("the limit should be nonzero"),
             ..MessagingConfig::default()
         };
         let mut nodes: Vec<Node> = Vec::new();
@@ -182,7 +182,7 @@ impl BenchFixture {
 /// Converts a node number to its member id.
 #[must_use]
 pub fn id(number: usize) -> MemberId {
-    MemberId::new(&number.to_string()).expect("a number is an id")
+    MemberId::new(&number.to_string()).expect("the id should be valid")
 }
 
 /// Checks that a node's messages are really using the transport being measured.
@@ -235,6 +235,6 @@ fn provider() -> Arc<CryptoProvider> {
 fn now() -> Timestamp {
     let since_epoch = std::time::SystemTime::now()
         .duration_since(std::time::UNIX_EPOCH)
-        .expect("it is later than 1970");
+        .expect("the clock should be past the Unix epoch");
     Timestamp::ZERO + since_epoch
 }

@@ -73,7 +73,10 @@ mod tests {
         // The SVG namespace looks like a URL but is never fetched.
         let addresses = ASSEMBLED_PAGE.replace("http://www.w3.org/2000/svg", "");
         for outside in ["http:", "https:", "//www", "src=", "@import", "url(http"] {
-            assert!(!addresses.contains(outside), "{outside}");
+            assert!(
+                !addresses.contains(outside),
+                "the dashboard should not reference {outside}"
+            );
         }
     }
 
@@ -88,7 +91,7 @@ mod tests {
             "new Function",
             "DOMParser",
         ] {
-            assert!(!SCRIPT.contains(sink), "{sink}");
+            assert!(!SCRIPT.contains(sink), "the script should not use {sink}");
         }
     }
 }

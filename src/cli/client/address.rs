@@ -84,7 +84,10 @@ mod tests {
             "a:1/members",
             "a b",
         ] {
-            assert!(parse_admin_url(wrong).is_err(), "{wrong}");
+            assert!(
+                parse_admin_url(wrong).is_err(),
+                "{wrong} should be rejected"
+            );
         }
     }
 }

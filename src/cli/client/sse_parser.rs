@@ -98,7 +98,7 @@ mod tests {
                 ("snapshot".to_owned(), json!({ "members": [] })),
                 ("event".to_owned(), json!({ "kind": "Ready" })),
             ];
-            assert_eq!(read, expected, "cut at {cut}");
+            assert_eq!(read, expected, "input split at byte {cut}");
             assert_eq!(parser.last_id.as_deref(), Some("7-2"));
         }
     }

@@ -358,7 +358,7 @@ mod tests {
         );
         assert_eq!(wanted("2=unknown").unwrap().state, None);
         for wrong in ["2", "2=", "=dead", "2=Dead", "2=gone"] {
-            assert!(wanted(wrong).is_err(), "{wrong}");
+            assert!(wanted(wrong).is_err(), "{wrong} should be rejected");
         }
     }
 }

@@ -118,7 +118,11 @@ mod tests {
             writer.write_line(line);
         }
         // The thread may already have taken one line off the queue.
-        assert!((9..=10).contains(&lost()), "{}", lost());
+        assert!(
+            (9..=10).contains(&lost()),
+            "expected 9 or 10 lost lines, got {}",
+            lost()
+        );
         release.send(()).unwrap();
         release.send(()).unwrap();
         let lines: Vec<_> = written.iter().take(2).collect();

@@ -119,7 +119,7 @@ mod tests {
             assert!(error.contains("file contents"), "{name}: {error}");
             assert!(error.contains(instead), "{name}: {error}");
             let secret = &value[value.len() / 2..][..4];
-            assert!(!error.contains(secret), "{name}: {error}");
+            assert!(!error.contains(secret), "{name} leaked: {error}");
         }
         let switch = (format!("{SECURITY}ENABLED"), "true".to_owned());
         let key = (format!("{SECURITY}PRIVATEKEYPATH"), KEY.to_owned());
@@ -138,7 +138,7 @@ mod tests {
         ] {
             let error = load_with(name, token).unwrap_err().to_string();
             assert!(error.contains(&name.replace("FILE", "")), "{error}");
-            assert!(!error.contains(&token[..8]), "{error}");
+            assert!(!error.contains(&token[..8]), "secret leaked: {error}");
         }
     }
 

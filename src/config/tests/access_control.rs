@@ -47,7 +47,11 @@ fn guards() -> Vec<(Role, &'static SettingKey)> {
             }
         }
     }
-    assert!(keys.len() >= 30, "{}", keys.len());
+    assert!(
+        keys.len() >= 30,
+        "expected at least 30 keys, got {}",
+        keys.len()
+    );
     keys
 }
 
@@ -110,8 +114,16 @@ fn security_setting_of_other_role_warns() {
             let (_, warnings) = load_values(other, "", &[(&key.variable, value)]).unwrap();
             warnings.contains(&format!("so this {other} ignores it"))
         };
-        assert!(warns(&other_value(key)), "{}", key.path);
-        assert!(!warns(key.default), "{}", key.path);
+        assert!(
+            warns(&other_value(key)),
+            "changing {} should warn",
+            key.path
+        );
+        assert!(
+            !warns(key.default),
+            "the default for {} should not warn",
+            key.path
+        );
     }
 }
 
@@ -129,7 +141,10 @@ fn tls_setting_warns_while_tls_is_off() {
         };
         let needs_tls = !work_without_tls.contains(&key.spec.name);
         assert_eq!(warns(&other_value(key)), needs_tls, "{name}");
-        assert!(key.default.is_empty() || !warns(key.default), "{name}");
+        assert!(
+            key.default.is_empty() || !warns(key.default),
+            "the default for {name} should not warn"
+        );
     }
 }
 
@@ -205,7 +220,10 @@ fn ineffective_admin_client_ca_causes_error_or_warning() {
         &[("MANAGEMENT_SERVER_SSL_CLIENTAUTH", "none")],
     ] {
         let (_, warnings) = load_values(Role::Broker, yaml, variables).unwrap();
-        assert!(warnings.contains("has no effect"), "{variables:?}");
+        assert!(
+            warnings.contains("has no effect"),
+            "{variables:?} should be reported as having no effect"
+        );
     }
     assert_eq!(load_values(Role::Broker, yaml, &[]).unwrap().1, "");
 }
@@ -239,7 +257,7 @@ fn access_control_only_for_other_role_warns() {
             let only_other = warnings(format!("{other}: {value}"));
             let remedy = format!("set {own} too");
             assert_eq!(only_other.matches(&remedy).count(), 1, "{only_other}");
-            assert!(!only_other.contains(TOKEN), "{only_other}");
+            assert!(!only_other.contains(TOKEN), "secret leaked: {only_other}");
             let both = warnings(format!("{other}: {value}\n{own}: {value}"));
             assert!(!both.contains("the other role"), "{both}");
         }
@@ -264,7 +282,7 @@ fn other_role_warning_depends_on_value() {
             is_warned,
             "{setting}: {warnings}"
         );
-        assert!(!warnings.contains("8d6bff"), "{warnings}");
+        assert!(!warnings.contains("8d6bff"), "secret leaked: {warnings}");
     }
 }
 
@@ -274,7 +292,7 @@ fn overriding_contact_points_warns_about_lost_join_token() {
     let yaml = format!("{contacts}: [8d6bff1b2c0e4a7f93@a:1]");
     let (_, warnings) = load_values(Role::Broker, &yaml, &[(contacts, "a:1")]).unwrap();
     assert!(warnings.contains("has no join token"), "{warnings}");
-    assert!(!warnings.contains("8d6bff"), "{warnings}");
+    assert!(!warnings.contains("8d6bff"), "secret leaked: {warnings}");
     for variables in [
         &[(contacts, "another-token@a:1")][..],
         &[(contacts, "a:1"), ("ZEEBE_BROKER_CLUSTER_TOKENFILE", "/a")],
@@ -307,11 +325,14 @@ fn bare_key_cannot_clear_value_on_reload() {
         let running = settings(&format!("zeebe.broker.{path}: {value}"));
         let problems = running.validate_reload(&settings(&format!("zeebe.broker.{bare}:")));
         let [problem] = &problems[..] else {
-            panic!("{bare}: {problems:?}");
+            panic!("{bare}: expected one problem, got {problems:?}");
         };
         assert!(problem.to_string().contains(path), "{problem}");
         let removed = settings("zeebe.broker.cluster.nodeId: 0");
-        assert!(running.validate_reload(&removed).is_empty(), "{path}");
+        assert!(
+            running.validate_reload(&removed).is_empty(),
+            "removing {path} should be allowed"
+        );
     }
 }
 

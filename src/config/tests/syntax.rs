@@ -66,7 +66,7 @@ fn placeholder_is_rejected_in_every_setting() {
             for error in [in_file.unwrap_err(), in_variable.unwrap_err()] {
                 assert!(error.contains(&key.path), "{error}");
                 assert!(error.contains("placeholder"), "{error}");
-                assert!(!error.contains("hush"), "{error}");
+                assert!(!error.contains("hush"), "secret leaked: {error}");
             }
         }
     }
@@ -87,7 +87,7 @@ fn unexpanded_kubernetes_reference_is_rejected_as_token() {
     for name in ["ZEEBE_BROKER_CLUSTER_TOKEN", "MANAGEMENT_SERVER_TOKEN"] {
         let error = load_values(Role::Broker, "", &[(name, "$(HUSH_HUSH)")]).unwrap_err();
         assert!(error.contains("was not expanded"), "{error}");
-        assert!(!error.contains("HUSH"), "{error}");
+        assert!(!error.contains("HUSH"), "secret leaked: {error}");
         load_values(Role::Broker, "", &[(name, "8d6b$(ff1b2c0e4a7f93)")]).unwrap();
     }
 }
@@ -99,7 +99,11 @@ fn bare_key_means_unset() {
             let (set, warnings) = load_values(section, &format!("{}:", key.path), &[]).unwrap();
             assert_eq!(set, [""; 0], "{}", key.path);
             if key.guards_access() || key.is_tls_switch() {
-                assert!(warnings.contains("is empty, so"), "{}", key.path);
+                assert!(
+                    warnings.contains("is empty, so"),
+                    "an empty {} should warn",
+                    key.path
+                );
             } else if key.spec.kind == ValueKind::Path {
                 assert_eq!(warnings, "");
             }

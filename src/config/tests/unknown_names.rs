@@ -127,7 +127,10 @@ fn unknown_key_in_security_section_is_always_rejected() {
     ] {
         for switch in [None, Some("false")] {
             for outcome in outcomes(path, switch) {
-                assert!(outcome.unwrap_err().contains("unknown"), "{path}");
+                assert!(
+                    outcome.unwrap_err().contains("unknown"),
+                    "{path} should be rejected as unknown"
+                );
             }
         }
     }
@@ -191,7 +194,10 @@ fn possible_request_for_tls_is_rejected_until_switch_is_set() {
         "spring.config.name",
     ] {
         for outcome in outcomes(path, None) {
-            assert!(outcome.unwrap_err().contains("to true or false"), "{path}");
+            assert!(
+                outcome.unwrap_err().contains("to true or false"),
+                "the error for {path} should ask for a boolean"
+            );
         }
         for outcome in outcomes(path, Some("false")) {
             outcome.unwrap();
@@ -243,7 +249,10 @@ fn client_facing_gateway_security_only_warns() {
     ] {
         for switch in [None, Some("false")] {
             for outcome in outcomes(path, switch) {
-                assert!(outcome.unwrap().contains("TLS between nodes"), "{path}");
+                assert!(
+                    outcome.unwrap().contains("TLS between nodes"),
+                    "the warning for {path} should mention TLS between nodes"
+                );
             }
         }
     }
@@ -351,7 +360,10 @@ fn misplaced_and_misspelled_protection_is_rejected() {
         "management.server.tls",
     ] {
         for outcome in outcomes(path, Some("false")) {
-            assert!(outcome.expect_err(path).contains("did you mean"), "{path}");
+            assert!(
+                outcome.expect_err(path).contains("did you mean"),
+                "the error for {path} should suggest a key"
+            );
         }
     }
 }

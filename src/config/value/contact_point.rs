@@ -145,7 +145,7 @@ mod tests {
             ("s3cret?@leader", "******"),
         ] {
             let error = text.parse::<ContactUrl>().unwrap_err().to_string();
-            assert!(!error.contains("s3cr"), "{error}");
+            assert!(!error.contains("s3cr"), "secret leaked: {error}");
             assert_eq!(masked(text), shown);
         }
     }

@@ -141,7 +141,7 @@ mod tests {
         for (current, row) in table {
             for (offered, expected) in row {
                 let got = version(1, 1, offered).supersedes(&version(1, 1, current));
-                assert_eq!(got, expected, "{offered} over {current}");
+                assert_eq!(got, expected, "applying {offered} to {current}");
             }
         }
     }
@@ -152,11 +152,11 @@ mod tests {
             for offered in STATES {
                 assert!(
                     version(1, 2, offered).supersedes(&version(1, 1, current)),
-                    "{offered} over {current}"
+                    "a newer {offered} should supersede {current}"
                 );
                 assert!(
                     !version(1, 1, offered).supersedes(&version(1, 2, current)),
-                    "{offered} over {current}"
+                    "an older {offered} should not supersede {current}"
                 );
             }
         }
@@ -168,11 +168,11 @@ mod tests {
             for offered in STATES {
                 assert!(
                     version(2, 0, offered).supersedes(&version(1, u32::MAX, current)),
-                    "{offered} over {current}"
+                    "a newer {offered} should supersede {current}"
                 );
                 assert!(
                     !version(1, u32::MAX, offered).supersedes(&version(2, 0, current)),
-                    "{offered} over {current}"
+                    "an older {offered} should not supersede {current}"
                 );
             }
         }

@@ -106,12 +106,20 @@ mod tests {
         let mut record = vec![0x16, 3, 1, 0, 200, 1, 0, 0, 196, 3, 3];
         record.extend([7; 32]);
         let expected = Some(CorrelationId::from_random(&[7; 32]));
-        assert_eq!(CorrelationId::from_prefix(&record[..42]), None, "too few");
+        assert_eq!(
+            CorrelationId::from_prefix(&record[..42]),
+            None,
+            "a truncated ClientHello should yield no id"
+        );
         assert_eq!(CorrelationId::from_prefix(&record), expected);
         record.extend([9; 100]);
         assert_eq!(CorrelationId::from_prefix(&record), expected);
         record[5] = 2;
-        assert_eq!(CorrelationId::from_prefix(&record), None, "a ServerHello");
+        assert_eq!(
+            CorrelationId::from_prefix(&record),
+            None,
+            "a ServerHello should yield no id"
+        );
     }
 
     #[test]

@@ -41,7 +41,7 @@ fn samples() -> Vec<(String, Vec<u8>)> {
         let mut bytes = Vec::new();
         encode_message(&message, &mut bytes);
         let name = format!("{message:?}");
-        let name = name.split([' ', '(']).next().expect("a name");
+        let name = name.split([' ', '(']).next().unwrap();
         add(format!("message {name}"), bytes);
     }
     for lifecycle in [Lifecycle::Active, Lifecycle::Draining, Lifecycle::Left] {

@@ -345,13 +345,22 @@ mod tests {
             let RefusalHelp {
                 meaning, remedy, ..
             } = code.help();
-            assert!(meanings.insert(meaning), "{code}: {meaning}");
-            assert!(!remedy.is_empty(), "{code}");
+            assert!(
+                meanings.insert(meaning),
+                "{code} should have a unique description: {meaning}"
+            );
+            assert!(!remedy.is_empty(), "{code} should have a remedy");
             for text in [meaning, remedy] {
                 for word in ["this node", "contact points do not", "\n"] {
-                    assert!(!text.contains(word), "{code}: {text}");
+                    assert!(
+                        !text.contains(word),
+                        "{code} should not mention {word:?}: {text}"
+                    );
                 }
-                assert!(!text.ends_with('.'), "{code}: {text}");
+                assert!(
+                    !text.ends_with('.'),
+                    "{code} should not end with a period: {text}"
+                );
             }
         }
     }

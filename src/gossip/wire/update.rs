@@ -475,7 +475,11 @@ pub(crate) mod tests {
             ..record(&"x".repeat(crate::member::MEMBER_ID_LEN_MAX))
         };
         let len = encode_record(&longest, &[9; SIGNATURE_LEN]).len();
-        assert_eq!(RECORD_LEN_MAX - len, 42, "the reference has this number");
+        assert_eq!(
+            RECORD_LEN_MAX - len,
+            42,
+            "the spare bytes should match the protocol reference"
+        );
     }
 
     #[test]
@@ -503,7 +507,10 @@ pub(crate) mod tests {
     #[test]
     fn unsigned_record_takes_about_thirty_bytes() {
         let len = encode_record(&record("17"), &[]).len();
-        assert!((25..=35).contains(&len), "{len} bytes");
+        assert!(
+            (25..=35).contains(&len),
+            "expected about 30 bytes, got {len}"
+        );
     }
 
     #[test]
@@ -545,13 +552,19 @@ pub(crate) mod tests {
             };
             assert!(decode_record(&update(&wire)).is_ok());
             corrupt(&mut wire);
-            assert!(decode_record(&update(&wire)).is_err(), "{what}");
+            assert!(
+                decode_record(&update(&wire)).is_err(),
+                "{what} should be rejected"
+            );
         }
         let short = codec::encode(&WireUpdate::Record {
             body: &record_body(&record("1")),
             signature: &[0; 63],
         });
-        assert!(decode_record(&short).is_err(), "a signature of 63 bytes");
+        assert!(
+            decode_record(&short).is_err(),
+            "a 63-byte signature should be rejected"
+        );
     }
 
     proptest! {

@@ -228,7 +228,10 @@ mod tests {
     fn compression_shrinks_and_round_trips() {
         for compression in [Compression::Gzip, Compression::Snappy] {
             let message = EncodedPayload::compressed(text(), compression, BOTH);
-            assert!(message.wire_len() < text().len() / 2, "{compression:?}");
+            assert!(
+                message.wire_len() < text().len() / 2,
+                "{compression:?} should halve the text"
+            );
             assert_eq!(message.len(), text().len());
             assert_eq!(message.decode(), Ok(text()));
         }

@@ -121,7 +121,12 @@ fn truncated_frame_never_decodes_as_original() {
         let bytes = encoded(&frame, 1).split_off(HEADER_LEN).freeze();
         for len in 0..bytes.len() {
             let cut = SessionFrame::decode(frame.kind(), bytes.slice(..len));
-            assert_ne!(cut, Ok(frame.clone()), "{len} of {}", bytes.len());
+            assert_ne!(
+                cut,
+                Ok(frame.clone()),
+                "truncated to {len} of {} bytes",
+                bytes.len()
+            );
         }
     }
 }
@@ -162,8 +167,14 @@ fn session_settings_decoder_rejects_malformed_fields() {
     let bytes = SETTINGS.encode();
     let mut twice = bytes.clone();
     twice.extend_from_slice(&[1, 1, 1]);
-    assert!(SessionSettings::decode(&twice).is_err(), "repeated");
-    assert!(SessionSettings::decode(&bytes[6..]).is_err(), "missing");
+    assert!(
+        SessionSettings::decode(&twice).is_err(),
+        "a duplicate field should be rejected"
+    );
+    assert!(
+        SessionSettings::decode(&bytes[6..]).is_err(),
+        "settings with a missing field should be rejected"
+    );
     let invalid = [
         SessionSettings {
             requests_window: SETTINGS.message_len_max * 2 - 1,
@@ -185,7 +196,7 @@ fn session_settings_decoder_rejects_malformed_fields() {
     for settings in invalid {
         assert!(
             SessionSettings::decode(&settings.encode()).is_err(),
-            "{settings:?}"
+            "{settings:?} should be rejected"
         );
     }
 }
@@ -197,7 +208,7 @@ fn long_failure_text_truncates_at_char_boundary() {
     let Ok(SessionFrame::Failed(RemoteFailure::HandlerFailed(text))) =
         SessionFrame::decode(frame.kind(), payload)
     else {
-        panic!("not a failure");
+        panic!("the frame should decode as `HandlerFailed`");
     };
     assert_eq!(text, "ü".repeat(FAILURE_LEN_MAX / 2));
 }

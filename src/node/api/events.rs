@@ -252,13 +252,13 @@ mod tests {
         (0..sent).for_each(|_| shared.publish(Timestamp::ZERO, Event::Ready));
         assert!(matches!(events.next().await, Some(StreamItem::Snapshot(_))));
         let Some(StreamItem::Lagged(count)) = events.next().await else {
-            panic!("more was sent than is kept");
+            panic!("the reader should have lagged");
         };
         assert_eq!(count, sent);
         assert!(matches!(events.next().await, Some(StreamItem::Snapshot(_))));
         shared.publish(Timestamp::ZERO, Event::Alone);
         let Some(StreamItem::Event(Event::Alone)) = events.next().await else {
-            panic!("what comes after the snapshot is not missed");
+            panic!("the first event after the snapshot should be delivered");
         };
     }
 
@@ -270,10 +270,10 @@ mod tests {
         events.next().await;
         for event in [Event::Ready, Event::Alone] {
             let waited = tokio::time::timeout(Duration::ZERO, events.next()).await;
-            assert!(waited.is_err(), "nothing has happened");
+            assert!(waited.is_err(), "no event should be ready yet");
             shared.publish(Timestamp::ZERO, event.clone());
             let Some(StreamItem::Event(received)) = events.next().await else {
-                panic!("it has happened");
+                panic!("the published event should be delivered");
             };
             assert_eq!(received, event);
         }

@@ -132,7 +132,7 @@ mod tests {
             for (remaining, not_after, expected) in rows {
                 let renew_by = not_after - 30 * unit;
                 let warns = warnings.has_crossed_threshold(end - remaining, renew_by, not_after);
-                assert_eq!(warns, expected, "{remaining:?} before");
+                assert_eq!(warns, expected, "with {remaining:?} remaining");
             }
         }
     }

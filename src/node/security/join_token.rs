@@ -250,7 +250,7 @@ mod tests {
         };
         tokio::select! {
             biased;
-            () = watch => panic!("the watch has ended"),
+            () = watch => panic!("the watcher should keep running"),
             token = replace => assert_eq!(token, Some(JoinToken::new(new).unwrap())),
         }
     }
@@ -261,7 +261,7 @@ mod tests {
             .read()
             .unwrap_err();
         let text = format!("{error:?} {error}");
-        assert!(!text.contains("seven77"), "{text}");
+        assert!(!text.contains("seven77"), "secret leaked: {text}");
         let dir = tempfile::tempdir().unwrap();
         let missing = JoinTokenSource::File(dir.path().join("none")).read();
         assert!(matches!(missing, Err(TokenLoadError::Read { .. })));

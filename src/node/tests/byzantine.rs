@@ -54,7 +54,7 @@ impl ByzantineCluster {
         let result = self
             .attacker()
             .run_on_driver(|core, now| step(&mut ByzantineNode::new(core, now)));
-        result.await.expect("the attacker runs")
+        result.await.expect("the attacker should be running")
     }
 
     /// Repeats a step until it takes effect, since datagrams can be lost and dials can fail.
@@ -107,8 +107,13 @@ impl ByzantineCluster {
                 match event {
                     StreamItem::Event(
                         Event::MemberDied { record, .. } | Event::MemberLeft(record),
-                    ) => assert!(!honest.contains(&record.id), "{record:?} was removed"),
-                    StreamItem::Lagged(count) => panic!("{count} events were not checked"),
+                    ) => assert!(
+                        !honest.contains(&record.id),
+                        "an honest member was removed: {record:?}"
+                    ),
+                    StreamItem::Lagged(count) => {
+                        panic!("the event stream lagged, leaving {count} events unchecked")
+                    }
                     _ => {}
                 }
             }

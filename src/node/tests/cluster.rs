@@ -126,7 +126,7 @@ impl ProxiedCluster {
             let is_ok = matches!(waited, Ok(Ok(_)));
             assert!(
                 is_ok,
-                "{:#?}, refused {:?}",
+                "the views should converge: {:#?}, refusals: {:?}",
                 self.views(),
                 AdminHandle::new(node).refusals()
             );
@@ -215,7 +215,7 @@ pub(super) async fn wait_until(
     let waited = timeout(TEST_TIMEOUT, satisfied).await;
     assert!(
         waited.is_ok(),
-        "waited {TEST_TIMEOUT:?} until {what}; seen: {}",
+        "timed out after {TEST_TIMEOUT:?} waiting until {what}; last seen: {}",
         describe()
     );
 }

@@ -101,7 +101,10 @@ impl FrameForger {
             }
         };
         let closed = timeout(CLOSE_TIMEOUT, sent).await;
-        assert!(closed.is_ok(), "{mode:?}: the node has not hung up");
+        assert!(
+            closed.is_ok(),
+            "{mode:?}: the node should close the connection"
+        );
     }
 
     /// Takes the TLS handshake as far as the node allows.

@@ -64,8 +64,16 @@ pub(super) struct DatagramForger {
 
 impl DatagramForger {
     pub(super) fn new(seed: u64, captured: Vec<Vec<u8>>, members: Vec<Member>) -> Self {
-        let last = parse(captured.last().expect("something was heard")).unwrap();
-        assert!(last.header.is_tagged, "the cluster runs TLS");
+        let last = parse(
+            captured
+                .last()
+                .expect("a datagram should have been captured"),
+        )
+        .unwrap();
+        assert!(
+            last.header.is_tagged,
+            "a TLS cluster should tag its datagrams"
+        );
         Self {
             rng: Pcg64::seed_from_u64(seed),
             captured,
@@ -109,7 +117,7 @@ impl DatagramForger {
     fn encode_tagged(&mut self, to: &MemberId) -> Vec<u8> {
         let mut datagram = self.encode(HeaderKind::Tagged, to);
         let [own, other] = [1, 2].map(|seed| GossipKeyPair::from_seed(&[seed; 32]));
-        let pair = own.agree(&other.agreement()).expect("both are sound");
+        let pair = own.agree(&other.agreement()).unwrap();
         datagram.extend(pair.tag(&datagram));
         datagram
     }

@@ -76,7 +76,7 @@ async fn forged_traffic_flood_is_dropped() {
         let changed = monitor.changed(&broken).await;
         assert!(
             changed > 0,
-            "over {protocol} the injector can do nothing at all"
+            "{protocol} forgeries should change a view while the checks are disabled"
         );
         println!("checks off, over {protocol}: {changed} changes of views");
         broken.stop().await;
@@ -101,7 +101,7 @@ async fn forged_traffic_flood_is_dropped() {
     injector.assert_dropped();
     assert!(
         after.saturating_sub(before) <= GROWTH_MAX_KIB,
-        "{before} KiB before, {after} KiB after"
+        "memory grew too much, from {before} KiB to {after} KiB"
     );
     cluster.stop().await;
 }
@@ -285,7 +285,10 @@ impl<'a> TrafficInjector<'a> {
                 "node {victim}: {} sent, {accepted} let in",
                 self.sent[victim]
             );
-            assert!(accepted <= accepted_max, "{accepted} of node {victim}");
+            assert!(
+                accepted <= accepted_max,
+                "node {victim} should accept at most {accepted_max} datagrams, got {accepted}"
+            );
         }
     }
 }

@@ -106,7 +106,10 @@ async fn run_attack(frames_for: fn(&SessionSettings) -> AttackFrames) {
         writers.spawn(frames.write(io));
     }
     let usage = wait_for_arrival(&honest, expected).await;
-    assert!(writers.try_join_next().is_none(), "a connection was closed");
+    assert!(
+        writers.try_join_next().is_none(),
+        "all connections should stay open"
+    );
 
     let payload = Bytes::from(vec![7; 1 << 20]);
     let messenger = honest.messenger();
@@ -118,7 +121,7 @@ async fn run_attack(frames_for: fn(&SessionSettings) -> AttackFrames) {
     let growth = victim.memory("VmHWM:") - at_start;
     let idle = with_connections.saturating_sub(with_members) / count;
     println!("growth: {growth} bytes; an idle connection: {idle} bytes; {usage:?}");
-    assert!(growth <= GROWTH_MAX, "{growth} bytes");
+    assert!(growth <= GROWTH_MAX, "memory grew too much: {growth} bytes");
 }
 
 /// Uses long timeouts, so that a busy machine doesn't stall or close any connections.
@@ -190,7 +193,7 @@ impl VictimProcess {
         Self {
             child,
             _stdout: stdout,
-            addr: addr.expect("the victim starts"),
+            addr: addr.expect("the victim should print its address"),
         }
     }
 
@@ -252,7 +255,10 @@ async fn wait_for_arrival(honest: &Node, expected: VictimUsage) -> VictimUsage {
             }
         }
     });
-    assert!(arrived.await.is_ok(), "{usage:?}, expected {expected:?}");
+    assert!(
+        arrived.await.is_ok(),
+        "usage should reach {expected:?}, got {usage:?}"
+    );
     usage
 }
 
@@ -273,7 +279,11 @@ async fn open_connections(attacker: &Node) -> Vec<(BoxedStream, SessionSettings)
             }
         }
     });
-    assert!(opened.await.is_ok(), "{} connections", connections.len());
+    assert!(
+        opened.await.is_ok(),
+        "timed out after opening only {} connections",
+        connections.len()
+    );
     connections
 }
 
@@ -290,11 +300,11 @@ async fn exchange_settings(opened: MessageIo) -> (BoxedStream, SessionSettings) 
 
     let mut reader = AsyncReadExt::chain(&opened.buffered[..], &mut io);
     let SessionFrame::Settings(limits) = read_frame(&mut reader).await else {
-        panic!("the settings come first");
+        panic!("the first frame should be the settings");
     };
     // Without a pong, the victim would consider the connection stalled and dial a new one.
     let SessionFrame::Ping(token) = read_frame(&mut reader).await else {
-        panic!("a ping follows the settings");
+        panic!("a ping should follow the settings");
     };
     let mut pong = AttackFrames::default();
     pong.push(0, &SessionFrame::Pong(token));

@@ -169,7 +169,7 @@ async fn connectivity_check_passes_with_sixty_colocated_members() {
     let faults: Vec<_> = reports.iter().filter(|pair| pair.fault.is_some()).collect();
     assert!(
         faults.is_empty(),
-        "{} faults, such as {:?}",
+        "expected no faults, got {}, including {:?}",
         faults.len(),
         faults[0]
     );

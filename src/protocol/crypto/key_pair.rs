@@ -145,7 +145,7 @@ mod tests {
         assert!(!verify(&pair.public(), b"statement", b""));
         assert!(
             !verify(&[0xff; 32], b"statement", &signature),
-            "no point on the curve"
+            "an invalid public key should be rejected"
         );
     }
 
@@ -156,7 +156,11 @@ mod tests {
         assert_eq!(two.agree(&one.agreement()).unwrap(), secret);
         assert_ne!(three.agree(&one.agreement()).unwrap(), secret);
         assert_ne!(three.agree(&two.agreement()).unwrap(), secret);
-        assert_eq!(one.agree(&[0; 32]), None, "anybody would know that secret");
+        assert_eq!(
+            one.agree(&[0; 32]),
+            None,
+            "a low-order point should be rejected"
+        );
     }
 
     fn hex<const N: usize>(digits: &str) -> [u8; N] {

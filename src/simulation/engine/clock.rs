@@ -271,13 +271,13 @@ mod tests {
                 let when = node.network_time_at(at_start, deadline).unwrap();
                 assert!(
                     node.process_time(at_start, when) >= deadline,
-                    "{ppm} ppm, {micros} µs"
+                    "{ppm} ppm, {micros} µs: the timer should not fire early"
                 );
                 let before = when - Duration::from_micros(1);
                 let is_past = deadline <= START + secs(1);
                 assert!(
                     is_past || node.process_time(at_start, before) < deadline,
-                    "{ppm} ppm, {micros} µs"
+                    "{ppm} ppm, {micros} µs: the timer should not fire late"
                 );
             }
         }

@@ -155,7 +155,7 @@ mod tests {
                 let error = draws[at].abs_diff(expected);
                 assert!(
                     error <= expected / 20 + 10,
-                    "{latency} at {quantile}: {} for {expected}",
+                    "{latency} at quantile {quantile}: expected about {expected}, got {}",
                     draws[at]
                 );
             }

@@ -184,8 +184,14 @@ mod tests {
     #[test]
     fn uniform_loss_matches_rate_without_bursts() {
         let (share, mean_run) = losses(LossModel::percent(20));
-        assert!((0.19..0.21).contains(&share), "{share}");
-        assert!((1.2..1.3).contains(&mean_run), "{mean_run}");
+        assert!(
+            (0.19..0.21).contains(&share),
+            "expected about 0.2, got {share}"
+        );
+        assert!(
+            (1.2..1.3).contains(&mean_run),
+            "expected about 1.25, got {mean_run}"
+        );
     }
 
     /// In the Gilbert–Elliott model, the path is bad p / (p + r) of the time, and the mean burst is
@@ -197,8 +203,14 @@ mod tests {
             turns_good: Probability::percent(5),
             loss_when_bad: Probability::ALWAYS,
         });
-        assert!((0.18..0.22).contains(&share), "{share}");
-        assert!((18.0..22.0).contains(&mean_run), "{mean_run}");
+        assert!(
+            (0.18..0.22).contains(&share),
+            "expected about 0.2, got {share}"
+        );
+        assert!(
+            (18.0..22.0).contains(&mean_run),
+            "expected about 20, got {mean_run}"
+        );
     }
 
     /// Returns the loss rate and the mean burst length.

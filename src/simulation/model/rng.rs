@@ -158,7 +158,10 @@ mod tests {
         let hits = (0..100_000)
             .filter(|_| rng.random_bool(Probability::percent(20)))
             .count();
-        assert!((19_500..20_500).contains(&hits), "{hits}");
+        assert!(
+            (19_500..20_500).contains(&hits),
+            "expected about 20,000, got {hits}"
+        );
     }
 
     #[test]

@@ -111,15 +111,18 @@ mod tests {
         assert_eq!(
             page.matches("</script>").count(),
             2,
-            "of the data and of the script"
+            "only the data and the script should close a script tag"
         );
         for left_over in ["{title}", "{style}", "{script}", "{data}", "<!--<script>"] {
-            assert!(!page.contains(left_over), "{left_over}");
+            assert!(
+                !page.contains(left_over),
+                "the page should not contain {left_over}"
+            );
         }
         for outside in ["http://", "https://", "src=", "@import", "url("] {
             assert!(
                 !page.contains(outside),
-                "{outside}: the page asks for nothing"
+                "the page should load no external resources, but contains {outside}"
             );
         }
     }

@@ -202,7 +202,7 @@ mod tests {
             .iter()
             .rev()
             .find(|(at, _)| *at <= secs * 1_000_000);
-        step.expect("steps start at 0").1
+        step.expect("the series should start at time 0").1
     }
 
     /// The last of three nodes is isolated from 5 s to 40 s, killed at 60 s and restarted at 90 s.
@@ -237,7 +237,10 @@ mod tests {
             );
             assert_eq!(value_at(&series.lanes[2], secs), seen, "after {secs} s");
             let share: f64 = value_at(&series.convergence, secs);
-            assert!((share - correct).abs() < 1e-9, "{share} after {secs} s");
+            assert!(
+                (share - correct).abs() < 1e-9,
+                "convergence after {secs} s should be {correct}, got {share}"
+            );
         }
         let first_as_seen_by = |observer: usize| value_at(&series.observers[0][observer], 39);
         assert_eq!([1, 2].map(first_as_seen_by), ["alive", "dead"]);

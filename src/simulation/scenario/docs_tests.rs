@@ -19,7 +19,9 @@ fn schema_and_docs_match_scenario_types() {
     let schema = schemars::schema_for!(Scenario).to_value();
     let page = Path::new(ROOT).join("docs/reference/scenarios.md");
     let found = fs::read_to_string(&page).unwrap();
-    let (text, _) = found.split_once(MARK).expect("the docs have a mark");
+    let (text, _) = found
+        .split_once(MARK)
+        .expect("the page should contain the marker");
     let text = format!("{text}{MARK}{}", reference(&schema));
     let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("scenario/schema.json");
     // Strip the indentation, since the file is embedded in the binary.
@@ -35,7 +37,7 @@ fn schema_and_docs_match_scenario_types() {
             let is_same = fs::read_to_string(&file).unwrap() == expected;
             assert!(
                 is_same,
-                "{file:?} is out of date: UPDATE_DOCS=1 cargo test docs"
+                "{file:?} is out of date; run `UPDATE_DOCS=1 cargo test docs`"
             );
         }
     }

@@ -553,7 +553,7 @@ fn random_faults_respect_end_time_and_concurrency_limit() {
         let span = &case.plan.spans[0];
         assert!(
             span.end.is_some_and(|end| end <= Duration::from_secs(30)),
-            "seed {seed}"
+            "seed {seed}: every fault should end within 30 s"
         );
         let mut active: i32 = 0;
         for step in case.plan.steps.iter().filter(|step| step.entry.is_some()) {
@@ -562,7 +562,10 @@ fn random_faults_respect_end_time_and_concurrency_limit() {
                 FaultAction::RemoveRule(_) | FaultAction::Resume(_) => active -= 1,
                 _ => {}
             }
-            assert!(active <= 2, "seed {seed}");
+            assert!(
+                active <= 2,
+                "seed {seed}: at most two faults should overlap"
+            );
         }
     }
 }

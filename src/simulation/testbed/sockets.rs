@@ -441,7 +441,11 @@ mod tests {
     #[test]
     fn quic_packets_are_deterministic_per_seed() {
         let first = quic_transcript(1);
-        assert!(first.len() > 1_000, "{} entries", first.len());
+        assert!(
+            first.len() > 1_000,
+            "the transcript has only {} entries",
+            first.len()
+        );
         assert!(first == quic_transcript(1));
         assert!(first != quic_transcript(2));
     }

@@ -61,7 +61,11 @@ fn formed(count: u32, options: NetworkOptions, seed: u64) -> (Network, Vec<NodeI
     let nodes = network.add_plain_nodes(count);
     network.start_all();
     let formed = network.run_until(secs(60), TEN_MS, Network::views_are_complete);
-    assert!(formed.unwrap().is_some(), "{}", network.transcript());
+    assert!(
+        formed.unwrap().is_some(),
+        "the cluster should form\n{}",
+        network.transcript()
+    );
     (network, nodes)
 }
 

@@ -131,7 +131,10 @@ mod tests {
         let new = issued("new", "a");
         let both = new.with_previous(&old);
         assert!(trusts(&both, &old) && trusts(&both, &new));
-        assert!(!trusts(&new, &old), "what is in force does not change");
+        assert!(
+            !trusts(&new, &old),
+            "the new context alone should not trust the old CA"
+        );
         let previous: Vec<_> = both.previous_anchors().map(|one| one.subject).collect();
         assert_eq!(previous, ["CN=a", "CN=old"]);
         let is_ca: Vec<_> = both.previous_anchors().map(|one| one.is_ca).collect();
@@ -154,7 +157,10 @@ mod tests {
             refusal.unwrap_err().is_outdated
         };
         assert!(sees_next(waiting.tls_chain()));
-        assert!(!sees_next(old.tls_chain()), "it shows no other");
+        assert!(
+            !sees_next(old.tls_chain()),
+            "the old chain should not announce a next certificate"
+        );
         let renewed = both.with_credentials_of(&new);
         assert_eq!(renewed.tls_chain(), renewed.chain());
     }

@@ -271,7 +271,11 @@ fn new_files_are_written_all_or_nothing() {
             .unwrap()
             .permissions()
             .mode();
-        assert_eq!(mode & 0o777, 0o600, "only its owner can read a key");
+        assert_eq!(
+            mode & 0o777,
+            0o600,
+            "only the owner should be able to read the key"
+        );
     }
     let mut found = directory.files();
     found.sort();
@@ -343,7 +347,7 @@ fn csr_is_signed_for_every_usable_key() {
         for form in ["PEM", "DER"] {
             let make =
                 format!("req -new -key it.key -subj /CN=one -outform {form} -out it.csr {signed}");
-            assert!(openssl(make.trim_end()), "{make}");
+            assert!(openssl(make.trim_end()), "`openssl {make}` failed");
             let csr = SigningRequest::load(&directory.path("it.csr"));
             if !expected.is_empty() {
                 let error = csr.err().unwrap().to_string();

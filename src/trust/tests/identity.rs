@@ -61,7 +61,11 @@ fn identity_rule_binds_certificate_to_member_id() {
         assert_accepted(verifier, &chain);
     }
     let strict = verify_handshake_chain(&pki.verifier_with_rules(common_name(&["admin"])), &node_1);
-    assert_eq!(strict, Err("identity"), "no id could make this one match");
+    assert_eq!(
+        strict,
+        Err("identity"),
+        "a certificate that matches no possible id should fail the handshake"
+    );
 }
 
 fn verify_handshake_chain(verifier: &TlsContext, peer: &TlsContext) -> Result<(), &'static str> {

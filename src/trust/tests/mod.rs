@@ -153,9 +153,12 @@ fn extended_key_usage_must_allow_role() {
             .sign(&TestKey::new(), &pki.root_key);
         for (role, expected) in [(PeerRole::Server, as_server), (PeerRole::Client, as_client)] {
             match verify_chain(&verifier, &[&leaf], role) {
-                Ok(_) => assert!(expected, "{usages:?} as {role}"),
+                Ok(_) => assert!(expected, "{usages:?} should be rejected as {role}"),
                 Err(error) => {
-                    assert!(!expected, "{usages:?} as {role}: {error}");
+                    assert!(
+                        !expected,
+                        "{usages:?} should be accepted as {role}: {error}"
+                    );
                     assert_eq!(error.reason(), "wrong-usage");
                     assert!(error.to_string().contains(role.usage()), "{error}");
                 }
@@ -601,7 +604,7 @@ fn certificate_with_any_flipped_bit_is_rejected() {
         let altered = CertificateDer::from(altered);
         assert!(
             verify_chain(&verifier, &[&altered], PeerRole::Server).is_err(),
-            "bit {bit}"
+            "flipping bit {bit} should invalidate the certificate"
         );
     }
 }

@@ -133,7 +133,10 @@ fn empty_revocation_file_causes_warning() {
     for file in ["", "# nobody yet\n"] {
         let (_, warnings) = node.load(file).unwrap();
         let is_named = |warning| matches!(warning, TlsWarning::NothingRevoked { .. });
-        assert!(warnings.into_iter().any(is_named), "{file}");
+        assert!(
+            warnings.into_iter().any(is_named),
+            "{file:?} should produce a warning"
+        );
     }
 }
 

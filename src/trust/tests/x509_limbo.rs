@@ -28,13 +28,19 @@ fn verifier_accepts_no_severe_limbo_case() {
     let Some(file) = std::env::var_os("PHALANX_LIMBO") else {
         return skip("the path of limbo.json in PHALANX_LIMBO");
     };
-    let text = std::fs::read_to_string(file).expect("the file can be read");
-    let suite: Value = serde_json::from_str(&text).expect("the file is JSON");
-    let cases = suite["testcases"].as_array().expect("a list of cases");
+    let text = std::fs::read_to_string(file).expect("PHALANX_LIMBO should be a readable file");
+    let suite: Value = serde_json::from_str(&text).expect("the suite should be valid JSON");
+    let cases = suite["testcases"]
+        .as_array()
+        .expect("`testcases` should be an array");
     let results = LimboResults::of(cases.iter().map(LimboCase::read));
     results.print();
-    assert!(!results.counts.is_empty(), "the suite has no cases");
-    assert!(results.severe.is_empty(), "{:#?}", results.severe);
+    assert!(!results.counts.is_empty(), "the suite should contain cases");
+    assert!(
+        results.severe.is_empty(),
+        "severe cases should be rejected: {:#?}",
+        results.severe
+    );
 }
 
 struct LimboCase<'a> {
@@ -53,11 +59,10 @@ struct LimboCase<'a> {
 
 impl<'a> LimboCase<'a> {
     fn read(case: &'a Value) -> Self {
-        let text = |name: &str| case[name].as_str().expect("a text");
+        let text = |name: &str| case[name].as_str().unwrap();
         let list = |name: &str| case[name].as_array().into_iter().flatten();
-        let texts = |name: &'a str| list(name).map(|item| item.as_str().expect("a text"));
-        let der =
-            |pem: &str| CertificateDer::from_pem_slice(pem.as_bytes()).expect("a certificate");
+        let texts = |name: &'a str| list(name).map(|item| item.as_str().unwrap());
+        let der = |pem: &str| CertificateDer::from_pem_slice(pem.as_bytes()).unwrap();
         let peer = std::iter::once(text("peer_certificate"));
         let name = &case["expected_peer_name"];
         Self {
@@ -82,7 +87,7 @@ impl<'a> LimboCase<'a> {
     /// Returns whether a node would accept the chain. Failing to load the trusted certificates
     /// counts as a refusal.
     fn is_accepted(&self) -> bool {
-        let own = rcgen::generate_simple_self_signed(["limbo".to_owned()]).expect("it can be made");
+        let own = rcgen::generate_simple_self_signed(["limbo".to_owned()]).unwrap();
         let certificate = own.cert.pem();
         let key = own.signing_key.serialize_pem();
         let mut identity = PeerIdentityConfig::default();
@@ -203,5 +208,5 @@ impl<'a> LimboResults<'a> {
 
 /// Parses a UTC time such as `2024-03-01T00:00:00.999+00:00`, ignoring fractional seconds.
 fn timestamp(text: &str) -> Timestamp {
-    UtcDateTime::parse(&format!("{}Z", &text[..19])).expect("an RFC 3339 time")
+    UtcDateTime::parse(&format!("{}Z", &text[..19])).expect("the time should be in RFC 3339 format")
 }

@@ -323,7 +323,10 @@ mod tests {
             ),
         ] {
             let cause = fault(&presented).unwrap();
-            assert!(cause.contains(expected), "{cause}: {expected}");
+            assert!(
+                cause.contains(expected),
+                "expected {expected:?} in: {cause}"
+            );
         }
     }
 }

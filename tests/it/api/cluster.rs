@@ -171,7 +171,7 @@ async fn stopped_node_releases_its_port() {
     let addr = node.addr();
     let taken = builder("2").bind(addr.to_string()).start().await;
     let Err(StartError::Bind(error)) = taken else {
-        panic!("the port is taken");
+        panic!("binding a port that is in use should fail");
     };
     assert_eq!(error.addr, addr);
     node.leave(TIMEOUT).await;
@@ -216,7 +216,7 @@ async fn until_live(node: &Node, count: usize) {
 async fn refusal_code(node: &Node) -> RefusalCode {
     match with_timeout(node.joined()).await {
         Err(NodeStopped(StopReason::Refused(refusal))) => refusal.code,
-        other => panic!("not refused: {other:?}"),
+        other => panic!("the join should be refused, got {other:?}"),
     }
 }
 

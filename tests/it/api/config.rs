@@ -26,7 +26,10 @@ fn builder_overrides_loaded_settings() {
         .unwrap();
     assert_eq!(config.member_id.unwrap().as_str(), "2");
     assert_eq!(config.cluster_name, "shop");
-    assert_eq!(config.advertised_host, None, "it would be the old host");
+    assert_eq!(
+        config.advertised_host, None,
+        "`bind` should clear the advertised host taken from the file"
+    );
     assert_eq!(config.voters, ["a".parse::<phalanx::MemberId>().unwrap()]);
     assert_eq!(config.contact_points.len(), 2);
 }

@@ -42,7 +42,7 @@ async fn has_left(events: &mut EventStream) -> bool {
 async fn first<T>(events: &mut EventStream, wanted: impl Fn(Event) -> Option<T>) -> T {
     let found = async {
         loop {
-            let event = events.next().await.expect("the node runs");
+            let event = events.next().await.expect("the node should be running");
             if let StreamItem::Event(event) = event
                 && let Some(found) = wanted(event)
             {
@@ -51,7 +51,7 @@ async fn first<T>(events: &mut EventStream, wanted: impl Fn(Event) -> Option<T>)
         }
     };
     let found = tokio::time::timeout(TIMEOUT, found).await;
-    found.expect("it happens soon")
+    found.expect("timed out waiting for the event")
 }
 
 #[cfg(unix)]
@@ -78,8 +78,14 @@ async fn follow_example_leaves_on_signal() {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
         member.signal(signal);
-        assert!(has_left(&mut events).await, "{signal}");
-        assert!(member.wait(TIMEOUT).success(), "{signal}");
+        assert!(
+            has_left(&mut events).await,
+            "the member should leave on SIG{signal}"
+        );
+        assert!(
+            member.wait(TIMEOUT).success(),
+            "the member should exit cleanly on SIG{signal}"
+        );
     }
 }
 

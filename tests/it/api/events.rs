@@ -32,7 +32,10 @@ fn log_rate_limit_drops_no_member_events() {
             one.wait_until(|live| live.len() == 2).await?;
         }
         let elapsed = network.elapsed();
-        assert!(elapsed.as_secs() < 60, "the limit has reset: {elapsed:?}");
+        assert!(
+            elapsed.as_secs() < 60,
+            "all rounds should fit in one rate limit window, took {elapsed:?}"
+        );
 
         let mut changes = Vec::new();
         while let Ok(Some(item)) = timeout(Duration::from_millis(1), events.next()).await {

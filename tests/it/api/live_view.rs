@@ -54,7 +54,10 @@ async fn live_view_reflects_each_event(fixture: NodeFixture) {
         let is_live = sees_live(&nodes[0], &three);
         match event {
             Event::MetadataChanged { .. } => {
-                assert!(is_live, "it has come with its metadata");
+                assert!(
+                    is_live,
+                    "the member should be live once its metadata arrives"
+                );
                 let role = nodes[0].live().with("role", "api").count();
                 assert_eq!(role, 1);
                 three.leave(TEST_TIMEOUT).await;
@@ -215,7 +218,10 @@ async fn draining_member_is_excluded_even_by_concurrent_joiners(fixture: NodeFix
         let joined = joining.await.unwrap();
         for node in &joined {
             node.joined().await.unwrap();
-            assert!(excludes_draining(node), "round {round}");
+            assert!(
+                excludes_draining(node),
+                "round {round}: the joiner should exclude the draining member"
+            );
         }
         // The draining node is still a member.
         assert!(
@@ -334,10 +340,13 @@ async fn live_view_never_goes_backwards(mut fixture: NodeFixture) {
             continue;
         };
         event_version = version;
-        assert!(value(&views.borrow()) >= event_version, "a receiver");
+        assert!(
+            value(&views.borrow()) >= event_version,
+            "an existing receiver should not lag behind the event"
+        );
         assert!(
             value(&one.watch().borrow()) >= event_version,
-            "a new receiver"
+            "a new receiver should not lag behind the event"
         );
         let live = value(&one.live());
         assert!(live >= event_version);

@@ -17,7 +17,7 @@ fn build() -> String {
     messages
         .into_iter::<serde_json::Value>()
         .find_map(|message| Some(message.unwrap()["executable"].as_str()?.to_owned()))
-        .expect("cargo reports the executable")
+        .expect("cargo should report the executable")
 }
 
 #[ignore = "it builds the library again without default features"]

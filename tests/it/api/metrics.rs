@@ -43,7 +43,10 @@ async fn prometheus_registry_collects_several_nodes(fixture: NodeFixture) {
         "phalanx_members{member=\"1\",state=\"alive\"} 1",
         "phalanx_messaging_call_seconds_bucket{member=\"2\",le=\"+Inf\"} 0",
     ] {
-        assert!(text.lines().any(|it| it == line), "no {line} in:\n{text}");
+        assert!(
+            text.lines().any(|it| it == line),
+            "expected {line} in:\n{text}"
+        );
     }
 
     // The registry doesn't keep a node alive, and stops reporting it once it has stopped.

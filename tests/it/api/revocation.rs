@@ -189,7 +189,10 @@ impl TwoCaPair {
         };
         let (sent_before, accepted) = (sent(), self.accepted());
         sleep(Duration::from_secs(20)).await;
-        assert!(sent() > sent_before, "the member has given up");
+        assert!(
+            sent() > sent_before,
+            "the locked-out member should keep sending"
+        );
         assert_eq!(self.accepted(), accepted);
         assert_eq!(self.node.live().len(), 1);
     }

@@ -139,7 +139,11 @@ impl Cluster {
         }
         leaves.join_all().await;
         let (accepted, handled) = (self.accepted.lock().unwrap(), self.handled.lock().unwrap());
-        assert!(accepted.len() > 100, "only {} messages", accepted.len());
+        assert!(
+            accepted.len() > 100,
+            "expected over 100 accepted messages, got {}",
+            accepted.len()
+        );
         assert_eq!(*accepted, *handled);
         reasons
     }

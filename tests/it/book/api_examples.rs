@@ -18,7 +18,11 @@ use crate::support::cargo;
 fn api_examples_compile_against_phalanx() {
     let mut examples = Vec::new();
     collect(&repository().join("src"), &mut examples);
-    assert!(examples.len() > 50, "{} examples", examples.len());
+    assert!(
+        examples.len() > 50,
+        "found only {} examples",
+        examples.len()
+    );
     let directory = tempfile::tempdir().unwrap();
     let source = directory.path().join("examples.rs");
     let functions = examples.iter().enumerate();
@@ -59,7 +63,7 @@ fn collect(directory: &Path, examples: &mut Vec<String>) {
             let source = fs::read_to_string(&path).unwrap();
             assert!(
                 !source.contains("/// # async fn example(node: phalanx_"),
-                "an example in {} lacks the hidden line",
+                "examples in {} should alias their crate as `phalanx` in a hidden line",
                 path.display()
             );
             for found in example.captures_iter(&source) {

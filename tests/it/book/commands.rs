@@ -127,7 +127,7 @@ fn run(file: &str) {
             let mismatches = session.mismatches(&steps, &page.file);
             assert!(
                 mismatches.is_empty(),
-                "in {shell}: {}",
+                "the output in {shell} should match the book: {}",
                 mismatches.join("\n\n")
             );
         }
@@ -281,7 +281,7 @@ fn page_parser_separates_commands_from_output() {
             text: format!("```{wrong}\n```\n"),
             file: String::new(),
         };
-        assert!(steps(&page).is_err(), "{wrong}");
+        assert!(steps(&page).is_err(), "{wrong} should be rejected");
     }
 }
 

@@ -44,7 +44,7 @@ fn book_links_resolve_to_pages_and_headings() {
         }
     }
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
-    assert!(count > 100, "{count} links");
+    assert!(count > 100, "expected over 100 links, found {count}");
 }
 
 /// Describes what's wrong with a link on the page `from`, or returns `None` if it's valid.
@@ -137,7 +137,11 @@ fn tests_named_in_book_exist() {
         for found in name.captures_iter(&page.text) {
             let function = format!("fn {}(", &found[1]);
             let exists = sources.iter().any(|text| text.contains(&function));
-            assert!(exists, "{} names {}", page.file, &found[0]);
+            assert!(
+                exists,
+                "{} names a nonexistent test: {}",
+                page.file, &found[0]
+            );
         }
     }
 }

@@ -69,7 +69,10 @@ fn embed_example_prints_documented_output() {
     let example = fs::read_to_string(repository().join("examples/embed.rs")).unwrap();
     let page = fs::read_to_string(repository().join(PAGE)).unwrap();
     let program = block(&page, "rust");
-    assert!(example.ends_with(program), "{program}");
+    assert!(
+        example.ends_with(program),
+        "the example should end with:\n{program}"
+    );
     let shown = block(&page, "text");
     assert_eq!(String::from_utf8_lossy(&output.stdout), shown, "{output:?}");
 }
@@ -127,7 +130,7 @@ fn examples_build_with_documented_dependencies() {
             builds.entry(ours.collect()).or_default().push(name);
         }
     }
-    assert!(count >= 9, "{count} programs");
+    assert!(count >= 9, "expected at least 9 programs, found {count}");
 
     let target = Path::new(env!("CARGO_BIN_EXE_phalanx")).ancestors().nth(2);
     for packages in builds.values() {

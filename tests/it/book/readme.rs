@@ -110,14 +110,20 @@ fn browser_renders_readme_simulation_report() {
         "halves.yaml --seeds 1</code>",
         r#"<details id="transcript">"#,
     ] {
-        assert!(drawn.contains(expected), "{expected} is missing");
+        assert!(
+            drawn.contains(expected),
+            "the page should contain {expected}"
+        );
     }
     let printed = String::from_utf8(ran.stdout).unwrap();
     let effect = printed.lines().nth(1).unwrap().trim();
     assert!(effect.starts_with("first suspected after"), "{printed}");
-    assert!(readme.contains(&printed), "{printed}");
+    assert!(
+        readme.contains(&printed),
+        "the README should contain:\n{printed}"
+    );
     let listed = format!(r#"<span class="effect">{effect}</span>"#);
-    assert!(drawn.contains(&listed), "{listed} is missing");
+    assert!(drawn.contains(&listed), "the page should contain {listed}");
     // Crop the screenshot just below the last node's lane.
     save_screenshot("simulation", &browser.screenshot(&page, 905));
 }

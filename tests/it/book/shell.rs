@@ -161,7 +161,7 @@ impl ShellProcess {
     /// Pastes text the way a terminal would, so a command that prompts for input will consume the
     /// following lines.
     fn paste(&mut self, text: String) {
-        let mut input = self.0.stdin.take().expect("it is piped");
+        let mut input = self.0.stdin.take().unwrap();
         // Write from another thread, since the shell reads as it goes and stops at the first error.
         thread::spawn(move || input.write_all(text.as_bytes()));
     }

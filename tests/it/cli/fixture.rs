@@ -84,7 +84,7 @@ impl BrokerFixture {
 
     /// Returns the range covering every broker's TCP and gossip ports, plus one unused port.
     pub(crate) fn cluster_ports(&self) -> RangeInclusive<u16> {
-        self.ports[0]..=self.ports[0] + 2 * u16::try_from(self.size).expect("few brokers")
+        self.ports[0]..=self.ports[0] + 2 * u16::try_from(self.size).unwrap()
     }
 
     /// Returns the environment for broker `id`, with the brokers in `contacts` as its contact

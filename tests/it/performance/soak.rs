@@ -91,7 +91,7 @@ async fn soak(seed: u64, seconds: u64) {
     for subject in ["echo", "slow", "notify", "stream"] {
         assert!(
             outcomes.contains_key(&format!("{subject}: done")),
-            "{subject}"
+            "{subject} should succeed at least once"
         );
     }
 }
@@ -99,7 +99,7 @@ async fn soak(seed: u64, seconds: u64) {
 fn env_number(variable: &str) -> Option<u64> {
     let text = env::var(variable).ok()?;
     let number = text.parse();
-    Some(number.unwrap_or_else(|_| panic!("{variable}={text} is no number")))
+    Some(number.unwrap_or_else(|_| panic!("{variable} must be a number, got {text:?}")))
 }
 
 /// The members and a tally of their operations' outcomes.
@@ -175,7 +175,9 @@ impl SoakCluster {
                 worker.unwrap();
             }
         };
-        timeout(TIMEOUT, ended).await.expect("all work ends");
+        timeout(TIMEOUT, ended)
+            .await
+            .expect("the workers should finish");
     }
 
     /// Pauses all traffic, waits for resource usage to drop to `limit`, and returns the usage.
@@ -193,7 +195,7 @@ impl SoakCluster {
             }
             assert!(
                 Instant::now() < end,
-                "{open} connections, {usage:?}, and {limit:?} before"
+                "idle usage should return to {limit:?}, got {usage:?} and {open} connections"
             );
             sleep(Duration::from_millis(100)).await;
         };
@@ -282,7 +284,7 @@ impl TrafficGenerator {
             let to = self.rng.random_range(1..=MEMBERS).to_string();
             let to = MemberId::new(&to).unwrap();
             let sent = timeout(TIMEOUT, self.send(&to, subject, bytes.into())).await;
-            let ended = sent.unwrap_or_else(|_| panic!("{subject} with {len} bytes never ends"));
+            let ended = sent.unwrap_or_else(|_| panic!("{subject} hung with a {len}-byte payload"));
             let outcome = ended.map_or_else(|error| error, |()| "done".to_owned());
             let outcome = format!("{subject}: {outcome}");
             *self.outcomes.lock().unwrap().entry(outcome).or_default() += 1;
@@ -306,14 +308,17 @@ impl TrafficGenerator {
             let request =
                 messenger.request_with_timeout(REQUEST_TIMEOUT, to, subject, bytes.clone());
             request.await.map(|reply| {
-                assert!(["echo", "slow"].contains(&subject), "{subject} is answered");
-                assert!(reply == bytes, "{subject} returns other bytes");
+                assert!(
+                    ["echo", "slow"].contains(&subject),
+                    "{subject} should not get a reply"
+                );
+                assert!(reply == bytes, "{subject} should echo the payload");
             })
         };
         let took = began.elapsed();
         assert!(
             took < REQUEST_TIMEOUT + LATENESS_MAX,
-            "{subject} takes {took:?}"
+            "{subject} overran its timeout, taking {took:?}"
         );
         ended.map_err(|error| error.name().to_owned())
     }
@@ -328,7 +333,7 @@ impl TrafficGenerator {
         stream.shutdown().await.map_err(text)?;
         let mut reply = Vec::new();
         stream.read_to_end(&mut reply).await.map_err(text)?;
-        assert!(reply == sha256(bytes), "a stream arrives with other bytes");
+        assert!(reply == sha256(bytes), "the stream should arrive intact");
         Ok(())
     }
 }

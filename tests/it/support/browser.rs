@@ -16,8 +16,9 @@ pub(crate) fn save_screenshot(name: &str, picture: &[u8]) {
     assert!(picture.starts_with(b"\x89PNG"));
     if let Some(directory) = std::env::var_os("PHALANX_PICTURES") {
         let directory = repository().join(directory);
-        std::fs::create_dir_all(&directory).expect("a place for the pictures");
-        std::fs::write(directory.join(format!("{name}.png")), picture).expect("it can be written");
+        std::fs::create_dir_all(&directory).expect("failed to create the screenshot directory");
+        std::fs::write(directory.join(format!("{name}.png")), picture)
+            .expect("failed to save the screenshot");
     }
 }
 
@@ -38,22 +39,22 @@ impl HeadlessBrowser {
     /// `#`.
     pub(crate) fn dump(&self, file: &Path, fragment: &str) -> String {
         let output = self.run(&["--dump-dom"], file, fragment);
-        String::from_utf8(output.stdout).expect("a page is UTF-8")
+        String::from_utf8(output.stdout).unwrap()
     }
 
     /// Returns a PNG screenshot of the top `height` pixels of the page.
     pub(crate) fn screenshot(&self, file: &Path, height: u32) -> Vec<u8> {
-        let dir = TempDir::new().expect("a place for the picture");
+        let dir = TempDir::new().unwrap();
         let picture = dir.path().join("page.png");
         let option = format!("--screenshot={}", picture.display());
         let size = format!("--window-size=1300,{height}");
         self.run(&[&option, &size, "--hide-scrollbars"], file, "");
-        std::fs::read(picture).expect("the browser made a picture")
+        std::fs::read(picture).expect("the browser should have saved a screenshot")
     }
 
     /// Runs the browser with name resolution disabled, so that it can only load `file`.
     fn run(&self, options: &[&str], file: &Path, fragment: &str) -> Output {
-        let profile = TempDir::new().expect("a place for the profile");
+        let profile = TempDir::new().unwrap();
         let output = Command::new(self.0)
             .args([
                 "--headless",
@@ -66,7 +67,7 @@ impl HeadlessBrowser {
             .args(options)
             .arg(format!("file://{}#{fragment}", file.display()))
             .output()
-            .expect("the browser starts");
+            .expect("failed to start the browser");
         assert!(output.status.success(), "{output:?}");
         output
     }

@@ -12,9 +12,9 @@ use std::sync::atomic::{AtomicU16, Ordering};
 /// process starts its search at a different port.
 pub(crate) fn free_ports(count: u16) -> RangeInclusive<u16> {
     static CALLS: AtomicU16 = AtomicU16::new(0);
-    assert!((1..=STRIDE).contains(&count), "at most {STRIDE} ports");
+    assert!((1..=STRIDE).contains(&count), "count must be 1 to {STRIDE}");
     let slots = (LAST - FIRST) / STRIDE;
-    let process = u16::try_from(process::id() % u32::from(slots)).expect("less than slots");
+    let process = u16::try_from(process::id() % u32::from(slots)).unwrap();
     (0..slots)
         .map(|_| {
             let call = CALLS.fetch_add(1, Ordering::Relaxed);
@@ -22,7 +22,9 @@ pub(crate) fn free_ports(count: u16) -> RangeInclusive<u16> {
             first..=first + count - 1
         })
         .find(|ports| ports.clone().all(is_free))
-        .unwrap_or_else(|| panic!("no {count} neighbouring ports are free in {FIRST} to {LAST}"))
+        .unwrap_or_else(|| {
+            panic!("failed to find {count} consecutive free ports in {FIRST}..{LAST}")
+        })
 }
 
 fn is_free(port: u16) -> bool {

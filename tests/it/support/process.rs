@@ -50,7 +50,7 @@ impl ChildProcess {
             .stdout(File::create(&stdout).unwrap())
             .stderr(File::create(&stderr).unwrap())
             .spawn()
-            .unwrap_or_else(|error| panic!("{name} does not start: {error}"));
+            .unwrap_or_else(|error| panic!("failed to start {name}: {error}"));
         Self {
             name: name.to_owned(),
             child,
@@ -68,7 +68,7 @@ impl ChildProcess {
     /// instead.
     pub(crate) fn signal(&self, signal: &str) {
         let is_sent = send_signal(signal, self.id().into());
-        assert!(is_sent, "kill -{signal} {}", self.name);
+        assert!(is_sent, "failed to send SIG{signal} to {}", self.name);
     }
 
     /// Pauses the process and waits for it to stop, since its threads may keep running briefly
@@ -79,7 +79,7 @@ impl ChildProcess {
 
         self.signal("STOP");
         let process = WaitId::Pid(Pid::from_child(&self.child));
-        waitid(process, WaitIdOptions::STOPPED).expect("the process has not ended");
+        waitid(process, WaitIdOptions::STOPPED).expect("the process should still exist");
     }
 
     /// Waits for the process to exit.

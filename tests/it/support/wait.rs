@@ -22,7 +22,7 @@ pub(crate) fn wait_until<T>(
         match check() {
             Ok(found) => return found,
             Err(seen) if start.elapsed() > timeout => {
-                panic!("waited {timeout:?} until {what}; last seen: {seen}")
+                panic!("timed out after {timeout:?} waiting until {what}; last seen: {seen}")
             }
             Err(_) => thread::sleep(POLL_INTERVAL),
         }
@@ -38,7 +38,7 @@ pub(crate) const TIMEOUT: Duration = Duration::from_secs(60);
 /// Awaits a future, panicking if it takes longer than [`TIMEOUT`].
 pub(crate) async fn with_timeout<T>(future: impl Future<Output = T>) -> T {
     let done = tokio::time::timeout(TIMEOUT, future).await;
-    done.expect("the future completes in time")
+    done.expect("the future should complete in time")
 }
 
 /// Waits until `condition` returns true.

@@ -119,7 +119,7 @@ fn simulated_handshake_sizes_match_real_tls() {
             let off = real.abs_diff(*model);
             assert!(
                 off * 100 <= real * TOLERANCE_PERCENT,
-                "{name}: {real} bytes, {model} in the model"
+                "{name}: the modeled {model} bytes should be close to the real {real}"
             );
         }
     }

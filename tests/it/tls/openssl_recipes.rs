@@ -186,7 +186,7 @@ impl OpensslRecipe {
             .stderr(Stdio::piped())
             .spawn()
             .unwrap();
-        let mut keyboard = shell.stdin.take().expect("it is piped");
+        let mut keyboard = shell.stdin.take().unwrap();
         // A command that doesn't prompt may have exited already.
         let _ = keyboard.write_all(answers.as_bytes());
         drop(keyboard);
@@ -260,7 +260,11 @@ fn openssl_recipe_nodes_trust_each_other() {
         return;
     };
     let nodes = load_all(&recipe);
-    assert_eq!(nodes[0].subject(), nodes[1].subject(), "one name for all");
+    assert_eq!(
+        nodes[0].subject(),
+        nodes[1].subject(),
+        "the nodes should share a subject"
+    );
     assert_mutual_trust(&nodes, AnchorOrigin::ChainFile);
     let Some(other) = OpensslRecipe::chain_files() else {
         return;

@@ -61,7 +61,10 @@ async fn require_post_quantum_rejects_classical_key_exchange(fixture: NodeFixtur
                     assert_eq!(session.key_exchange(), "X25519");
                     assert!(!session.is_post_quantum());
                 }
-                (_, other) => panic!("required: {required}, {:?}", other.err()),
+                (_, other) => panic!(
+                    "unexpected outcome with required = {required}; error: {:?}",
+                    other.err()
+                ),
             }
         }
     }

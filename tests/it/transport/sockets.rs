@@ -160,7 +160,7 @@ async fn tls_listener_refuses_plaintext_frame() {
     assert_eq!(
         response,
         [b'P', b'H', 1, 2, 0, 0, 0, 6, 0, 1, 0, 0, 0, 0],
-        "Refused(SecurityMismatch)"
+        "expected a Refused(SecurityMismatch) frame"
     );
     drop(peer);
     let (result, _node) = with_timeout(result).await;
@@ -229,7 +229,7 @@ async fn handshake_with_silent_dialer_times_out() {
         peer.write_all(bytes).await.unwrap();
         let mut response = Vec::new();
         let _ = with_timeout(peer.read_to_end(&mut response)).await;
-        assert!(response.is_empty(), "after {bytes:?}");
+        assert!(response.is_empty(), "{bytes:?} should get no response");
         assert_eq!(
             code(with_timeout(result).await.0),
             Some(RefusalCode::HandshakeTimeout),
@@ -258,7 +258,10 @@ async fn dial_to_closed_port_is_unreachable() {
     let addr = peer.local_addr().unwrap();
     let error = dial(addr, &TransportSecurity::Plain).await.err().unwrap();
     assert_eq!(error.code, RefusalCode::Unreachable);
-    assert!(error.source.is_some(), "the detail is ours to log");
+    assert!(
+        error.source.is_some(),
+        "the error should keep its source for logging"
+    );
 }
 
 #[tokio::test]
@@ -270,8 +273,7 @@ async fn tls_dialer_detects_plaintext_listener_by_alert() {
     assert_eq!(error.code, RefusalCode::SecurityMismatch);
     assert_eq!(
         code(with_timeout(result).await.0),
-        Some(RefusalCode::SecurityMismatch),
-        "both sides report the same code"
+        Some(RefusalCode::SecurityMismatch)
     );
 }
 
@@ -338,7 +340,7 @@ async fn tls_peers_derive_same_exporter() {
         },
     ) = (one.channel, two.channel)
     else {
-        panic!("both are TLS");
+        panic!("both sides should be secured by TLS");
     };
     assert_eq!(exporter, same);
     assert_eq!((peer_leaf, none), (Some(leaf_hash()), None));
@@ -348,7 +350,10 @@ async fn tls_peers_derive_same_exporter() {
     );
     assert!(one.session.unwrap().is_post_quantum() && one.session == two.session);
     let (three, _four) = TestLink::pair(&TransportSecurity::tls()).await;
-    assert_ne!(one.channel, three.channel, "bound to one connection");
+    assert_ne!(
+        one.channel, three.channel,
+        "each connection should have its own exporter"
+    );
 }
 
 #[tokio::test]
@@ -387,7 +392,7 @@ fn other_protocols() -> [Vec<Vec<u8>>; 2] {
 #[tokio::test]
 async fn client_without_our_alpn_is_port_check() {
     let TransportSecurity::Tls(trust) = TransportSecurity::tls() else {
-        unreachable!("it is TLS");
+        unreachable!();
     };
     for protocols in other_protocols() {
         let gets_certificate = protocols.is_empty();
@@ -417,7 +422,7 @@ async fn assert_is_not_a_node(addr: SocketAddr) {
 #[tokio::test]
 async fn server_without_our_alpn_is_not_a_node() {
     let TransportSecurity::Tls(trusted) = TransportSecurity::tls() else {
-        unreachable!("it is TLS");
+        unreachable!();
     };
     // A web server's certificate is usually untrusted too, but that must not make the error
     // permanent.
@@ -599,7 +604,10 @@ async fn send_queue_overflow_closes_connection() {
     let mut sent = 0;
     while link.handle.send(&frame).is_ok() {
         sent += 1;
-        assert!(sent < 10_000, "a billion bytes without an overflow");
+        assert!(
+            sent < 10_000,
+            "the send queue should have overflowed by now"
+        );
     }
     assert!(sent * 100_000 <= link::QUEUE_LEN_MAX + 16 * 1024 * 1024);
     drop(link.handle);
@@ -730,7 +738,7 @@ impl TestLink {
         let accepted = with_timeout(accepted).await.0.ok().unwrap();
         assert_eq!(
             dialed.correlation, accepted.correlation,
-            "one name for both"
+            "both sides should derive the same correlation id"
         );
         assert!(dialed.correlation.is_some());
         (Self::open(dialed), Self::open(accepted))

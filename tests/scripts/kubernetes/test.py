@@ -59,7 +59,9 @@ def renewed_secret(brokers):
 
     def all_present_new_certificate():
         for name, pod in brokers.pods().items():
-            assert any(line.get("is_renewed") for line in read_log(brokers.log_path(pod))), name
+            assert any(line.get("is_renewed") for line in read_log(brokers.log_path(pod))), (
+                f"{name} should have renewed its certificate"
+            )
 
     wait_until("all brokers to switch to the new key", all_present_new_certificate)
     brokers.wait_until_formed()
@@ -94,7 +96,7 @@ def wrong_contact_point(brokers):
         pods = brokers.pods()
         assert first in pods, "the pod does not exist"
         warnings = [line for line in read_log(brokers.log_path(pods[first])) if is_warning(line)]
-        assert "misspelled" in str(warnings), warnings
+        assert "misspelled" in str(warnings), f"a warning should name the contact point: {warnings}"
         return pods
 
     pods = wait_until("the first updated pod to warn about its contact point", has_warned)
@@ -261,7 +263,7 @@ class Brokers:
             status = statefulset["status"]
             pods = self.pods()
             assert status.get("observedGeneration") == statefulset["metadata"]["generation"], status
-            assert len(pods) == self.size, list(pods)
+            assert len(pods) == self.size, f"expected {self.size} pods, got {list(pods)}"
             for name, pod in pods.items():
                 revision = pod["metadata"]["labels"]["controller-revision-hash"]
                 assert revision == status["updateRevision"] and is_ready(pod), f"{name} is outdated or not ready"

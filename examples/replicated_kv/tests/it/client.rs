@@ -71,7 +71,10 @@ impl KvClient {
                 Ok(response) if response.starts_with("value ") => {
                     return Some(response[6..].to_owned());
                 }
-                response => assert!(Instant::now() < deadline, "{key}: {response:?}"),
+                response => assert!(
+                    Instant::now() < deadline,
+                    "timed out reading {key}: {response:?}"
+                ),
             }
             self.connection = None;
             sleep(Duration::from_millis(20)).await;
@@ -150,7 +153,7 @@ pub(crate) async fn run_client(
                 sleep(Duration::from_millis(20)).await;
                 continue;
             }
-            Ok(other) => panic!("no such answer: {other:?}"),
+            Ok(other) => panic!("unexpected response: {other:?}"),
         };
         log.add(ClientCall {
             key,
@@ -162,9 +165,5 @@ pub(crate) async fn run_client(
 }
 
 pub(crate) fn elapsed_nanos(start: Instant) -> CallTime {
-    start
-        .elapsed()
-        .as_nanos()
-        .try_into()
-        .expect("it has not run for centuries")
+    start.elapsed().as_nanos().try_into().unwrap()
 }

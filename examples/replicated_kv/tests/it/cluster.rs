@@ -43,7 +43,7 @@ impl KvCluster {
             fs::set_permissions(file("key"), fs::Permissions::from_mode(0o600)).unwrap();
         }
         let mut free = free_ports();
-        let mut port = || free.next().expect("there are free ports");
+        let mut port = || free.next().expect("a port should be free");
         Self {
             root,
             transport,
@@ -87,25 +87,29 @@ impl KvCluster {
             command.arg("--found");
         }
         let earlier = self.running[id].replace(command.spawn().unwrap());
-        assert!(earlier.is_none(), "node {id} runs already");
+        assert!(earlier.is_none(), "node {id} should not be running yet");
     }
 
     /// Kills a node with SIGKILL.
     pub(crate) async fn kill(&mut self, id: usize) {
-        let mut child = self.running[id].take().expect("it runs");
+        let mut child = self.running[id].take().expect("the node should be running");
         child.kill().await.unwrap();
     }
 
     /// Sends SIGTERM to a node and waits for it to exit.
     pub(crate) async fn terminate(&mut self, id: usize) {
-        let mut child = self.running[id].take().expect("it runs");
-        let pid = child.id().expect("it runs").to_string();
+        let mut child = self.running[id].take().expect("the node should be running");
+        let pid = child.id().expect("the node should be running").to_string();
         let kill = Command::new("sh")
             .args(["-c", "kill -TERM $0", &pid])
             .status()
             .await;
         assert!(kill.unwrap().success());
-        assert!(child.wait().await.unwrap().success(), "{}", self.logs());
+        assert!(
+            child.wait().await.unwrap().success(),
+            "the node should exit cleanly\n{}",
+            self.logs()
+        );
     }
 
     pub(crate) fn client_ports(&self) -> Vec<u16> {
@@ -138,7 +142,10 @@ impl KvCluster {
             }
             sleep(Duration::from_millis(50)).await;
         }
-        panic!("waited for voters {voters}, saw {seen:?}\n{}", self.logs());
+        panic!(
+            "timed out waiting for a leader with voters {voters}; last saw {seen:?}\n{}",
+            self.logs()
+        );
     }
 
     pub(crate) fn logs(&self) -> String {
@@ -165,7 +172,7 @@ pub(crate) async fn until(what: &str, mut condition: impl FnMut() -> bool) {
 /// Returns free ports below the ephemeral range, so the OS won't hand out a node's port while the
 /// node is restarting.
 fn free_ports() -> impl Iterator<Item = u16> {
-    let first = 20_000 + u16::try_from(std::process::id() % 1_000).expect("it fits") * 10;
+    let first = 20_000 + u16::try_from(std::process::id() % 1_000).unwrap() * 10;
     (first..32_000).filter(|port| {
         let tcp = TcpListener::bind(("127.0.0.1", *port));
         tcp.is_ok() && UdpSocket::bind(("127.0.0.1", *port)).is_ok()

@@ -94,7 +94,11 @@ async fn kill_leaders(transport: &'static str) {
 
     let history = log.calls();
     let lost = lost_writes(&history);
-    assert!(lost.is_empty(), "lost: {lost:?}\n{}", cluster.logs());
+    assert!(
+        lost.is_empty(),
+        "acknowledged writes were lost: {lost:?}\n{}",
+        cluster.logs()
+    );
     let checked = check_linearizable(&history);
     let (keys, calls) = checked.unwrap_or_else(|why| panic!("{why}\n{}", cluster.logs()));
     let unknown = history.iter().filter(|call| call.ended.is_none()).count();
@@ -103,7 +107,7 @@ async fn kill_leaders(transport: &'static str) {
     );
 
     check_linearizable(&with_stale_read(history))
-        .expect_err("the checker finds a stale read in this history");
+        .expect_err("the checker should detect the planted stale read");
 }
 
 async fn read_everything(ports: Vec<u16>, start: Instant, log: &CallHistory) {
@@ -149,15 +153,15 @@ fn with_stale_read(mut history: Vec<ClientCall>) -> Vec<ClientCall> {
                 && call.ended.is_some()
                 && matches!(call.operation, KvOperation::Write(_))
         })
-        .expect("it was written");
+        .expect("the history should contain a completed write to shared-0");
     let KvOperation::Write(value) = &oldest.operation else {
-        unreachable!("just looked for");
+        unreachable!();
     };
     let end = history
         .iter()
         .filter_map(|call| call.ended)
         .max()
-        .expect("there are answers");
+        .expect("the history should contain a completed call");
     let stale = ClientCall {
         operation: KvOperation::Read(Some(value.clone())),
         begun: end + 1,

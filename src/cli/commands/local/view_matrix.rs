@@ -104,7 +104,10 @@ mod tests {
             let mut views = vec![Some(seen.collect()); nodes];
             views[0] = None;
             let table = MemberStateMatrix(views).to_table();
-            assert!(table.lines().all(|line| line.len() <= 80), "{table}");
+            assert!(
+                table.lines().all(|line| line.len() <= 80),
+                "lines should fit in 80 columns:\n{table}"
+            );
         }
     }
 

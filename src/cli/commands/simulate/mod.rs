@@ -133,7 +133,7 @@ mod tests {
         let loaded = LoadedScenario::parse(text, Path::new("a.yaml")).unwrap();
         let cli = Cli::parse_from(["phalanx", "simulate", "a.yaml", "--twice", "--no-shrink"]);
         let CliCommand::Simulate(args) = cli.command else {
-            panic!("another command");
+            panic!("expected the `simulate` command");
         };
         for (injected, expected) in [(None, 0), (Some(7), 3)] {
             let jobs = seed_sweep::plan_jobs(&[Arc::new(loaded.clone())], &args);
@@ -160,7 +160,10 @@ mod tests {
         assert_eq!("1..5".parse(), Ok(SeedRange { first: 1, last: 5 }));
         assert_eq!("7".parse(), Ok(SeedRange { first: 7, last: 7 }));
         for text in ["5..1", "1..", "..", "a", "-1"] {
-            assert!(text.parse::<SeedRange>().is_err(), "{text}");
+            assert!(
+                text.parse::<SeedRange>().is_err(),
+                "{text} should be rejected"
+            );
         }
     }
 }

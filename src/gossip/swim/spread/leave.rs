@@ -130,8 +130,16 @@ mod tests {
             for row in 0..needed {
                 let member = MemberIndex(row);
                 let last = (row + 1 == needed).then_some(needed as usize);
-                assert_eq!(leave.handle_ack(member), last, "{row} of {n}");
-                assert_eq!(leave.handle_ack(member), None, "twice");
+                assert_eq!(
+                    leave.handle_ack(member),
+                    last,
+                    "ack from member {row} of {n}"
+                );
+                assert_eq!(
+                    leave.handle_ack(member),
+                    None,
+                    "a duplicate ack should not count"
+                );
             }
             assert_eq!(leave.next_timeout(), None);
         }

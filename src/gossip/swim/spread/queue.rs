@@ -384,7 +384,10 @@ mod tests {
         }
         assert_eq!(queue.len(), 2);
         let stored: usize = queue.lists.iter().map(VecDeque::len).sum();
-        assert!(stored <= 2 + 2 + REPLACED_EXTRA_MAX + 1, "{stored}");
+        assert!(
+            stored <= 2 + 2 + REPLACED_EXTRA_MAX + 1,
+            "too many entries stored: {stored}"
+        );
         assert_eq!(take(&mut queue, budget(1, 9)), [b"ba"]);
     }
 
@@ -434,7 +437,11 @@ mod tests {
             queue.count_received(MemberIndex(2));
         }
         let sent = (0..9).take_while(|_| !take(&mut queue, budget(1, 9)).is_empty());
-        assert_eq!(sent.count(), 5, "of nine");
+        assert_eq!(
+            sent.count(),
+            5,
+            "four duplicates should leave five of nine sends"
+        );
         assert!(queue.is_empty());
     }
 

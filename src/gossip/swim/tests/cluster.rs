@@ -129,7 +129,7 @@ impl SwimCluster {
             let at = self.next_step().unwrap_or(Timestamp::MAX);
             assert!(
                 at <= start + duration,
-                "not done after {duration:?}\n{}",
+                "the condition should hold within {duration:?}\n{}",
                 self.transcript
             );
             self.now = at;
@@ -401,10 +401,13 @@ impl SwimCluster {
     }
 
     fn transmit(&mut self, from: usize, to: usize, body: Vec<u8>) {
-        assert_ne!(from, to, "a datagram to oneself");
+        assert_ne!(from, to, "a node should not send datagrams to itself");
         let config = &self.nodes[from].swim.context.config;
         let len = datagram::overhead(&name(from), &name(to), false) + body.len();
-        assert!(len <= config.datagram_len_max, "{len} bytes");
+        assert!(
+            len <= config.datagram_len_max,
+            "oversized datagram: {len} bytes"
+        );
         if !self.datagrams_cut.contains(&(from, to)) {
             let generation = self.nodes[from].swim.local().record().generation;
             self.schedule(
@@ -449,7 +452,10 @@ impl SwimCluster {
                 return;
             }
         };
-        assert!(legal, "n{node}: {event:?} while {was:?}");
+        assert!(
+            legal,
+            "n{node} should not emit {event:?} for a member in state {was:?}"
+        );
         let version = MemberVersion {
             state: becomes,
             ..record.version()
@@ -467,7 +473,7 @@ impl SwimCluster {
             assert_eq!(
                 folded,
                 Some(member.state()),
-                "n{node} about {}",
+                "n{node}'s events about {} should match its view",
                 member.id()
             );
             hash = hash.wrapping_add(member.hash_term());
@@ -491,7 +497,7 @@ fn about(event: &Event) -> MemberId {
         | Event::MemberSuspected { record, .. }
         | Event::MemberUpdated(record) => record.id.clone(),
         Event::UdpReachable(id) | Event::UdpUnreachable(id) => id.clone(),
-        other => panic!("failure detection does not report {other:?}"),
+        other => panic!("unexpected event from the failure detector: {other:?}"),
     }
 }
 

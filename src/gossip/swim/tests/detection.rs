@@ -20,7 +20,7 @@ fn start_probe(config: SwimConfig) -> (Swim, Timestamp, String, u64) {
     let actions = drain(&mut swim);
     let (to, body) = sends(&actions)[0];
     let GossipMessage::Ping { probe, .. } = GossipBody::decode(body).unwrap().message else {
-        panic!("no ping: {actions:?}");
+        panic!("expected a ping, got {actions:?}");
     };
     (swim, start, to.to_owned(), probe)
 }
@@ -207,7 +207,7 @@ fn relay_translates_probe_sequence_numbers() {
     let actions = drain(&mut swim);
     let (to, body) = sends(&actions)[0];
     let GossipMessage::Ping { probe, .. } = GossipBody::decode(body).unwrap().message else {
-        panic!("no ping");
+        panic!("expected a ping, got {actions:?}");
     };
     assert_eq!(to, "b");
     assert_ne!(probe, 900);
@@ -219,7 +219,10 @@ fn relay_translates_probe_sequence_numbers() {
         .into_iter()
         .map(|(to, body)| (to, GossipBody::decode(body).unwrap().message))
         .collect();
-    assert!(replies.contains(&("a", nack(900))), "{replies:?}");
+    assert!(
+        replies.contains(&("a", nack(900))),
+        "expected a nack to a: {replies:?}"
+    );
 
     receive(&mut swim, due, "b", &ack(probe), &[]);
     let actions = drain(&mut swim);
@@ -413,7 +416,10 @@ fn refused_fallback_probe_causes_no_suspicion() {
         swim.handle_fallback(asked, fallback, outcome);
         swim.handle_timeout(start + SECOND);
         assert_eq!(state(&swim, &target), Some(expected), "{outcome:?}");
-        assert!(swim.prober().awareness() >= awareness, "{outcome:?}");
+        assert!(
+            swim.prober().awareness() >= awareness,
+            "{outcome:?} should not improve local health"
+        );
     }
 }
 
@@ -503,7 +509,10 @@ fn private_suspicion_is_sent_through_relay() {
             let message = GossipBody::decode(body).unwrap().message;
             matches!(message, GossipMessage::PingReq { suspected, .. } if suspected.is_some())
         });
-        assert!(is_relayed, "notify_suspect {notify_suspect}: {actions:?}");
+        assert!(
+            is_relayed,
+            "the suspicion should be relayed with notify_suspect {notify_suspect}: {actions:?}"
+        );
     }
 }
 
@@ -551,15 +560,22 @@ fn member_declared_dead_is_notified_when_it_sends() {
         receive(&mut swim, START, "a", &message, &[]);
         let mut actions = drain(&mut swim);
         if message == GossipMessage::Gossip {
-            assert_eq!(sends(&actions), [], "the next tick replies to gossip");
+            assert_eq!(
+                sends(&actions),
+                [],
+                "the reply to gossip should wait for the next tick"
+            );
             actions = run_until(&mut swim, START + SwimConfig::lan().gossip_interval);
         }
         let mut replies = sends(&actions);
         replies.retain(|(to, _)| *to == "a");
         let [(_, reply)] = replies[..] else {
-            panic!("one answer to {message:?}");
+            panic!("expected exactly one reply to {message:?}");
         };
-        assert!(reply.ends_with(&death), "{message:?}");
+        assert!(
+            reply.ends_with(&death),
+            "the reply to {message:?} should carry the death"
+        );
         // Once told, the member can refute and come back to life.
         let refutation = encode_record(&record("a", 1, 1), &[]);
         receive(&mut swim, START, "a", &GossipMessage::Gossip, &[refutation]);

@@ -26,7 +26,7 @@ fn datagrams_fit_size_limit_with_whole_updates() {
         for action in run_until(&mut swim, START + Duration::from_secs(20)) {
             if let SwimAction::Send { to, body } = action {
                 let len = datagram::overhead("me", to.as_str(), tagged) + body.len();
-                assert!(len <= len_max, "{len} bytes");
+                assert!(len <= len_max, "oversized datagram: {len} bytes");
                 fullest = fullest.max(len);
                 assert!(
                     GossipBody::decode(&body)
@@ -36,7 +36,10 @@ fn datagrams_fit_size_limit_with_whole_updates() {
                 );
             }
         }
-        assert!(fullest > len_max - 60, "only {fullest} bytes");
+        assert!(
+            fullest > len_max - 60,
+            "some datagram should be nearly full, but the largest was {fullest} bytes"
+        );
     }
 }
 
@@ -51,7 +54,7 @@ fn gossip_backlog_triggers_early_state_sync() {
     assert_eq!(sends.len(), 2 * GOSSIP_DATAGRAMS_MAX);
     let mut to: Vec<_> = sends.iter().map(|(to, _)| *to).collect();
     to.dedup();
-    assert_eq!(to.len(), 2, "to two members, one after the other");
+    assert_eq!(to.len(), 2, "datagrams should go to two members in turn");
     assert_eq!(swim.syncs.due(), START + Duration::from_secs(1));
 }
 
@@ -113,7 +116,11 @@ fn broadcast_fanout_depends_on_cluster_size() {
         let mut swim = swim_with_members(SwimConfig::lan(), &records(others));
         let accused = accusation("me", (1, 0), AccusationKind::Suspect, "m0");
         receive(&mut swim, START, "m0", &GossipMessage::Gossip, &[accused]);
-        assert_eq!(sends(&drain(&mut swim)).len(), expected, "{others} others");
+        assert_eq!(
+            sends(&drain(&mut swim)).len(),
+            expected,
+            "with {others} other members"
+        );
     }
 }
 

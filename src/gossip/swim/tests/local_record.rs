@@ -40,7 +40,10 @@ fn accused_node_broadcasts_refutation_immediately() {
         for to in ["a", "b"] {
             let is_refutation =
                 |(name, body): &(&str, &[u8])| *name == to && body.ends_with(&refutation);
-            assert!(sends(&actions).iter().any(is_refutation), "{to}");
+            assert!(
+                sends(&actions).iter().any(is_refutation),
+                "{to} should be sent the refutation"
+            );
         }
     }
 }
@@ -57,7 +60,7 @@ fn ack_to_accusing_ping_carries_refutation() {
     receive(&mut swim, START, "a", &ping, &[accused_update]);
     let actions = drain(&mut swim);
     let [(to, reply)] = sends(&actions)[..] else {
-        panic!("one answer: {actions:?}");
+        panic!("expected exactly one reply, got {actions:?}");
     };
     assert_eq!(to, "a");
     let reply = GossipBody::decode(reply).unwrap();
@@ -81,7 +84,7 @@ fn repeated_accusations_each_get_the_refutation() {
             |body: &[u8]| body.windows(refutation.len()).any(|it| *it == *refutation);
         assert!(
             sends(&actions).iter().any(|(_, body)| has_refutation(body)),
-            "ping {probe}"
+            "the reply to ping {probe} should carry the refutation"
         );
     }
 }
@@ -123,11 +126,15 @@ fn refutation_raises_version_only_for_current_accusations() {
             &GossipMessage::Gossip,
             &[accused_update],
         );
-        assert_eq!(local_version(&swim), after, "{accused:?} over {ours}");
+        assert_eq!(
+            local_version(&swim),
+            after,
+            "accused at {accused:?} with local incarnation {ours}"
+        );
         assert_eq!(
             requested_generations(&mut swim),
             Vec::from_iter(generation),
-            "{accused:?} over {ours}"
+            "accused at {accused:?} with local incarnation {ours}"
         );
     }
 }

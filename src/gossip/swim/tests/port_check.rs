@@ -29,7 +29,7 @@ fn receive_death_accusation(swim: &mut Swim, now: Timestamp, incarnation: u32) {
 
 /// Completes the port check on `a`, and returns whether that proved it dead.
 fn is_proven(swim: &mut Swim, now: Timestamp, state: PortState) -> bool {
-    let check = port_check(&drain(swim), "a").expect("the port is checked");
+    let check = port_check(&drain(swim), "a").expect("the port should be checked");
     swim.handle_port(now, check, state);
     let index = swim.view.members.find("a").unwrap();
     swim.view.suspicions.is_proven(index)
@@ -46,7 +46,10 @@ fn closed_connection_and_refused_port_prove_death() {
         .into_iter()
         .filter(|(_, body)| body.ends_with(&death))
         .count();
-    assert_eq!(notified, 4, "the others, and the accused");
+    assert_eq!(
+        notified, 4,
+        "all peers should be told, including the accused"
+    );
 
     let actions = run_until(
         &mut swim,
@@ -186,14 +189,17 @@ fn port_checks_after_death_reports_are_rate_limited() {
         assert_eq!(state(&swim, "a"), Some(MemberState::Suspect));
     }
     // Some of these checks were started by regular probes.
-    assert!((3..=6).contains(&checks), "{checks}");
+    assert!(
+        (3..=6).contains(&checks),
+        "expected 3 to 6 checks, got {checks}"
+    );
     lose_link(&mut swim, START + 3 * SECOND, Lost);
     drain(&mut swim);
     receive_death_accusation(&mut swim, START + 4 * SECOND, 0);
     assert_eq!(
         port_check(&drain(&mut swim), "a"),
         None,
-        "a firewall may do that"
+        "a lost link may be due to a firewall and should not lead to a port check"
     );
 }
 
@@ -285,7 +291,7 @@ fn crash_proof_without_udp_needs_fresh_ack() {
     let acked = FallbackProbeOutcome::Acked { view: 0 };
     swim.handle_fallback(START, earlier, acked);
     assert_eq!(port_check(&drain(&mut swim), "a"), None);
-    swim.handle_fallback(START, probe.expect("b is probed"), acked);
+    swim.handle_fallback(START, probe.expect("b should be probed"), acked);
     assert!(is_proven(&mut swim, START, Refused));
 }
 
@@ -297,7 +303,7 @@ fn voter_ack_does_not_reach_failure_detection() {
     let actions = drain(&mut swim);
     let ping = GossipBody::decode(sends(&actions)[0].1).unwrap();
     let GossipMessage::Ping { probe, .. } = ping.message else {
-        panic!("a voter gets a ping");
+        panic!("the voter should be pinged");
     };
     receive(&mut swim, later, "a", &ack(probe), &[]);
     let acked = SwimAction::VoterAcked {

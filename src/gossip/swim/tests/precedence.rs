@@ -55,11 +55,14 @@ fn same_incarnation_updates_follow_state_precedence() {
             assert_eq!(
                 state(&swim, "a"),
                 Some(expected),
-                "{offered} over {current}"
+                "applying {offered} to {current}"
             );
             let reported = events(&mut swim).len();
             let changes = usize::from(expected > current);
-            assert_eq!(reported, changes, "events of {offered} over {current}");
+            assert_eq!(
+                reported, changes,
+                "event count after applying {offered} to {current}"
+            );
         }
     }
 }
@@ -72,7 +75,11 @@ fn older_updates_are_ignored() {
                 let mut swim = swim_with_member_in(current);
                 let before = swim.stats().updates_new;
                 gossip(&mut swim, update(offered, generation, incarnation));
-                assert_eq!(state(&swim, "a"), Some(current), "{offered} over {current}");
+                assert_eq!(
+                    state(&swim, "a"),
+                    Some(current),
+                    "applying {offered} to {current}"
+                );
                 assert_eq!(drain(&mut swim), []);
                 assert_eq!(swim.stats().updates_new, before);
             }
@@ -94,7 +101,7 @@ fn accusation_with_unknown_newer_incarnation_is_ignored() {
                 assert_eq!(
                     state(&swim, "a"),
                     Some(expected),
-                    "{offered} over {current}"
+                    "applying {offered} to {current}"
                 );
             }
         }

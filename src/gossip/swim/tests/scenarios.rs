@@ -50,7 +50,7 @@ fn three_node_cluster_uses_minimum_suspicion_timeout() {
         // suspicion timeout and time for gossip.
         assert!(
             took >= 3 * SECOND && took < Duration::from_millis(5_500),
-            "{took:?}"
+            "expected 3 to 5.5 s, took {took:?}"
         );
     }
 }
@@ -132,7 +132,10 @@ fn survivors_of_mass_leave_see_all_as_left() {
     (survivors..n).for_each(|node| cluster.leave(node));
     cluster.run(SECOND);
     for node in survivors..n {
-        assert!(cluster.all_see(node, MemberState::Left), "{node}");
+        assert!(
+            cluster.all_see(node, MemberState::Left),
+            "all members should see that n{node} left"
+        );
     }
 }
 
@@ -148,7 +151,10 @@ fn simultaneous_leaves_cause_no_message_loop() {
         (0..n).for_each(|node| cluster.leave(node));
         cluster.run(2 * SECOND);
         let sent = sends(&cluster) - before;
-        assert!(sent <= 20 * n as u64, "{sent} bodies");
+        assert!(
+            sent <= 20 * n as u64,
+            "too many messages for {n} leaves: {sent}"
+        );
     }
 }
 

@@ -32,7 +32,7 @@ fn suspicion_timeout_matches_lifeguard_formula() {
         assert_eq!(
             timeout_for(k).duration(CONFIRMATIONS_MAX),
             timeout_for(k).duration(u32::try_from(k).unwrap()),
-            "k = {k}: more than k count as k"
+            "k = {k}: confirmations beyond k should not shorten the timeout"
         );
     }
 }
@@ -77,11 +77,20 @@ fn confirmations_count_distinct_accusers_up_to_limit() {
     let mut suspicions = Suspicions::default();
     let member = MemberIndex(7);
     suspicions.start(Timestamp::ZERO, member, id("1"), timeout_for(2));
-    assert!(!suspicions.confirm(member, &id("1")), "the accuser itself");
+    assert!(
+        !suspicions.confirm(member, &id("1")),
+        "the original accuser should not count as a confirmation"
+    );
     assert!(suspicions.confirm(member, &id("2")));
-    assert!(!suspicions.confirm(member, &id("2")), "twice");
+    assert!(
+        !suspicions.confirm(member, &id("2")),
+        "a repeated confirmation should not count"
+    );
     assert!(suspicions.confirm(member, &id("3")));
-    assert!(!suspicions.confirm(member, &id("4")), "more than k");
+    assert!(
+        !suspicions.confirm(member, &id("4")),
+        "confirmations beyond the limit should not count"
+    );
     assert_eq!(
         steps(&mut suspicions),
         pings_and_death([2_700, 2_800, 2_900, 3_000])
@@ -192,7 +201,11 @@ fn short_check_needs_many_confirmed_suspicions() {
     let mut suspicions = at_once(0..9);
     let timeout = SuspicionTimeout::new(&SwimConfig::lan(), 100);
     suspicions.start(Timestamp::ZERO, MemberIndex(9), id("a"), timeout);
-    assert_eq!(short_checks(suspicions), 9, "one is not confirmed");
+    assert_eq!(
+        short_checks(suspicions),
+        9,
+        "the unconfirmed suspicion should not get a short check"
+    );
 }
 
 /// Returns the expected final check for member 7, given the times of its three pings and its death
@@ -229,7 +242,10 @@ fn proven_process_exit_skips_suspicion_timeout() {
     let mut suspicions = Suspicions::default();
     suspicions.start(Timestamp::from_secs(1), member, id("1"), timeout_for(2));
     assert!(suspicions.set_proven(member));
-    assert!(!suspicions.set_proven(member), "twice");
+    assert!(
+        !suspicions.set_proven(member),
+        "a second proof should change nothing"
+    );
     let expected = pings_and_death([1_000, 1_100, 1_200, 1_300]);
     assert_eq!(steps(&mut suspicions), expected);
 
@@ -276,7 +292,7 @@ fn portable_logarithm_matches_standard_library() {
         let expected = (x as f64).ln();
         assert!(
             (ln(x) - expected).abs() < 1e-13 * expected.max(1.0),
-            "ln {x}"
+            "ln({x}) should be close to {expected}"
         );
     }
     assert!((log10(1_000) - 3.0).abs() < 1e-13);

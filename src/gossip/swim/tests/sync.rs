@@ -137,7 +137,7 @@ fn sync_sends_tombstone_only_if_peer_is_outdated() {
     assert_eq!(
         a.merge(START, &id("x"), &death, &mut AcceptAll),
         Ok(None),
-        "the same"
+        "an identical tombstone should need no reply"
     );
 
     // The entry is newer but also dead, so it updates the tombstone without reviving the member.

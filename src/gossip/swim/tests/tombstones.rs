@@ -42,7 +42,7 @@ fn forgetting_member_removes_its_tombstone_cluster_wide() {
         cluster.run(60 * SECOND);
         assert!(
             is_forgotten_everywhere(&cluster, 4),
-            "{}",
+            "the member should be forgotten everywhere\n{}",
             cluster.transcript
         );
     }
@@ -59,7 +59,11 @@ fn live_member_survives_request_to_forget_it() {
     });
     assert_eq!(state(cluster.swim(0), &name(4)), Some(MemberState::Suspect));
     cluster.run(20 * SECOND);
-    assert!(cluster.is_converged(), "{}", cluster.transcript);
+    assert!(
+        cluster.is_converged(),
+        "the views should have converged\n{}",
+        cluster.transcript
+    );
     let died = |event: &&Event| matches!(event, Event::MemberDied { .. });
     assert_eq!(cluster.events_about(4).into_iter().filter(died).count(), 0);
 }
@@ -78,7 +82,11 @@ fn forget_request_erases_only_tombstones() {
         &GossipMessage::Gossip,
         std::slice::from_ref(&request),
     );
-    assert_eq!(forgetting(&swim), 0, "it is alive");
+    assert_eq!(
+        forgetting(&swim),
+        0,
+        "a live member should not be forgotten"
+    );
     declare_dead(&mut swim, "b");
     receive(&mut swim, START, "a", &GossipMessage::Gossip, &[request]);
     run_until(&mut swim, START + 5 * SECOND);
@@ -113,12 +121,15 @@ fn only_dead_or_left_members_can_be_forgotten() {
     for gone in ["b", "c"] {
         assert_eq!(swim.forget(START, gone), Ok(()));
     }
-    assert!(state(&swim, "b").is_some(), "the others are told first");
+    assert!(
+        state(&swim, "b").is_some(),
+        "the tombstone should remain until peers have been told"
+    );
     let actions = run_until(&mut swim, START + 20 * SECOND);
     for gone in ["b", "c"] {
         assert!(
             actions.contains(&SwimAction::TombstoneRemoved(id(gone))),
-            "{gone}"
+            "the tombstone for {gone} should be removed"
         );
         assert_eq!(state(&swim, gone), None);
     }

@@ -229,7 +229,7 @@ fn every_frame_is_documented() {
             .into_iter()
             .chain([format!("| 0x{kind:02x} | {name} |")])
         {
-            assert!(manual.contains(&row), "{row}");
+            assert!(manual.contains(&row), "the reference should contain {row}");
         }
     }
 }
@@ -250,7 +250,11 @@ fn every_frame_skips_unknown_fields_within_limit() {
         assert_eq!(with_tail(HANDSHAKE_TAIL_LEN_MAX).as_ref(), Ok(&frame));
         let is_refused = with_tail(HANDSHAKE_TAIL_LEN_MAX + 1).is_err();
         assert_eq!(is_refused, frame.is_handshake(), "{}", frame.name());
-        assert!(with_tail(FRAME_LEN_MAX + 1).is_err(), "{}", frame.name());
+        assert!(
+            with_tail(FRAME_LEN_MAX + 1).is_err(),
+            "an oversized {} frame should be rejected",
+            frame.name()
+        );
     }
 }
 
@@ -289,7 +293,10 @@ fn frame_header_rejects_bad_magic_version_or_length() {
     for (at, value) in [(0, 0x16), (1, b'T'), (2, 2), (4, 1)] {
         let mut bytes = valid;
         bytes[at] = value;
-        assert!(FrameHeader::decode(&bytes).is_err(), "byte {at} = {value}");
+        assert!(
+            FrameHeader::decode(&bytes).is_err(),
+            "a header with byte {at} = {value} should be rejected"
+        );
     }
 }
 

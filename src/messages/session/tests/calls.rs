@@ -33,7 +33,11 @@ fn one_way_call_is_acked_before_handling() {
     assert!(pair.listener.session.accept(pair.now, received.id));
     pair.deliver();
     assert_eq!(pair.dialer.events(), [completed(id, Ok(Bytes::new()))]);
-    assert_eq!(pair.listener.session.calls(), 1, "its bytes count");
+    assert_eq!(
+        pair.listener.session.calls(),
+        1,
+        "the call should stay open until it is handled"
+    );
     pair.listener.session.release(pair.now, received.id);
     assert_eq!(pair.listener.session.calls(), 0);
 }
@@ -90,7 +94,7 @@ fn call_times_out_at_both_ends() {
     assert_eq!(
         pair.dialer.session.calls(),
         1,
-        "its slot is in use until the response"
+        "the call should hold its slot until the response arrives"
     );
     pair.respond(received.id, Ok(Bytes::new()));
     assert_eq!(pair.dialer.session.calls(), 0);
@@ -139,14 +143,14 @@ fn request_holds_flow_control_credit_until_receiver_releases_it() {
     }
     let events = pair.listener.events();
     let [SessionEvent::CallReceived(a), SessionEvent::CallReceived(b)] = &events[..] else {
-        panic!("{events:?}");
+        panic!("unexpected events: {events:?}");
     };
     pair.listener.session.release(pair.now, a.id);
     pair.deliver();
     assert_eq!(
         pair.received_call().subject,
         "c",
-        "the others are not answered yet"
+        "releasing a request should admit the next one, even before it is answered"
     );
     assert!(pair.listener.session.is_caller_waiting(b.id));
 }
@@ -190,7 +194,11 @@ fn cancel_aborts_reply_in_progress() {
         let cancel = pair.dialer.transmit(pair.now, usize::MAX);
         pair.listener.receive(pair.now, &cancel);
         let rest = pair.listener.transmit(pair.now, usize::MAX);
-        assert!(rest.len() < 100, "{} bytes", rest.len());
+        assert!(
+            rest.len() < 100,
+            "the reply should be aborted, but {} more bytes were sent",
+            rest.len()
+        );
         pair.dialer.receive(pair.now, &rest);
         pair.deliver();
         let ends = [&pair.dialer, &pair.listener];
@@ -224,7 +232,7 @@ fn small_request_arrives_before_earlier_large_request() {
         sent += bytes.len();
         pair.listener.receive(START, &bytes);
     }
-    assert!(sent < 4 * BURST_LEN, "{sent}");
+    assert!(sent < 4 * BURST_LEN, "too many bytes sent: {sent}");
     assert_eq!(pair.received_call().subject, "short");
 }
 
@@ -269,7 +277,7 @@ fn started_calls_are_sent_before_shutdown_frame() {
         SessionEvent::CallReceived(received),
     ] = &events[..]
     else {
-        panic!("{events:?}");
+        panic!("unexpected events: {events:?}");
     };
     pair.listener.session.accept_stream(*offered);
     pair.respond(received.id, Ok(Bytes::new()));
@@ -484,18 +492,25 @@ fn protocol_violation_closes_connection() {
         end.receive_frame(0, &SessionFrame::Settings(settings));
         assert_eq!(end.session.close_reason(), None);
         for (id, frame) in frames {
-            assert_eq!(end.session.close_reason(), None, "{case}: too early");
+            assert_eq!(
+                end.session.close_reason(),
+                None,
+                "{case}: the session should stay open until the last frame"
+            );
             end.receive_frame(id, &frame);
         }
-        assert!(end.violation().is_some(), "{case}");
+        assert!(end.violation().is_some(), "{case} should be a violation");
         assert!(
             !end.transmit(START, usize::MAX).is_empty(),
-            "{case}: GoAway is sent"
+            "{case}: GoAway should be sent"
         );
     }
     let mut end = TestEndpoint::new(ConnectionSide::Listener, SessionOptions::default());
     end.receive_frame(0, &SessionFrame::Ping(1));
-    assert!(end.violation().is_some(), "settings come first");
+    assert!(
+        end.violation().is_some(),
+        "a frame before the settings should be a violation"
+    );
 }
 
 #[test]
@@ -515,7 +530,10 @@ fn unknown_frames_are_skipped_after_settings() {
 
     let mut end = TestEndpoint::new(ConnectionSide::Listener, SessionOptions::default());
     end.receive(START, &longest);
-    assert!(end.violation().is_some(), "settings come first");
+    assert!(
+        end.violation().is_some(),
+        "a frame before the settings should be a violation"
+    );
 }
 
 #[test]

@@ -53,7 +53,10 @@ fn stuck_handler_uses_at_most_half_receive_window() {
             pair.request("stuck", vec![0; len].into());
         }
         let used = received_calls(&mut pair).len() * len;
-        assert!(used <= 1_000 && used > 1_000 - len, "{used} by {len}");
+        assert!(
+            used <= 1_000 && used > 1_000 - len,
+            "{len}-byte requests should fill half the window, but used {used} bytes"
+        );
         // No matter how other subjects use the rest of the window, a maximum-size message still
         // gets through.
         for len in [10, 1_000, 990, 1_000] {
@@ -133,7 +136,7 @@ fn queued_calls_start_in_order() {
     }
     for number in 0..50 {
         let Some(SessionEvent::CallReceived(received)) = pair.listener.session.poll_event() else {
-            panic!("{number} does not come");
+            panic!("call {number} should have arrived");
         };
         assert_eq!(received.message.bytes, number.to_string());
         pair.respond(received.id, Ok(Bytes::new()));

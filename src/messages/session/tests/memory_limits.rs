@@ -31,9 +31,15 @@ fn stalled_listener() -> TestEndpoint {
 fn check(end: &mut TestEndpoint) {
     end.session.poll_transmit(START, &mut end.out, BURST_LEN);
     let memory = end.session.memory_len();
-    assert!(memory <= MEMORY_LEN_MAX, "{memory} bytes");
+    assert!(
+        memory <= MEMORY_LEN_MAX,
+        "memory limit exceeded: {memory} bytes"
+    );
     let out = end.out.len();
-    assert!(out <= 3 * BURST_LEN, "{out} bytes on their way out");
+    assert!(
+        out <= 3 * BURST_LEN,
+        "too much buffered output: {out} bytes"
+    );
 }
 
 fn request(len: u32, data: usize) -> SessionFrame {
@@ -109,7 +115,10 @@ fn unread_replies_block_further_calls() {
         }
         end.session.poll_transmit(START, &mut end.out, BURST_LEN);
     }
-    assert!(handled <= 12, "{handled} replies of 1 MiB wait");
+    assert!(
+        handled <= 12,
+        "expected at most 12 unread replies, got {handled}"
+    );
     assert_eq!(end.session.close_reason(), None);
 }
 

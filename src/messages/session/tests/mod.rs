@@ -151,7 +151,7 @@ impl SessionPair {
     fn received_call(&mut self) -> CallReceived {
         let events = self.listener.events();
         let [SessionEvent::CallReceived(call)] = &events[..] else {
-            panic!("{events:?}");
+            panic!("unexpected events: {events:?}");
         };
         call.clone()
     }

@@ -291,7 +291,11 @@ impl RandomSessionRun {
         let of = id.number() * 2 + (1 - side) as u64;
         match self.ends[side].session.read(id) {
             Ok(ReadOutcome::Bytes(got)) => {
-                assert!(got == bytes(of, open.read, got.len()), "seed {}", self.seed);
+                assert!(
+                    got == bytes(of, open.read, got.len()),
+                    "seed {}: stream data should arrive intact",
+                    self.seed
+                );
                 open.read += got.len();
             }
             Ok(ReadOutcome::End) => open.has_ended = true,
@@ -395,7 +399,8 @@ impl RandomSessionRun {
             match event {
                 SessionEvent::CallCompleted { id, result } => {
                     let call = model.pending.remove(&id);
-                    let (number, wants_reply, len) = call.expect("ends once, and not if cancelled");
+                    let (number, wants_reply, len) =
+                        call.expect("only a pending call should complete");
                     match result {
                         Ok(reply) if wants_reply => {
                             assert_eq!(reply.decode(), Ok(payload(number, len)));
@@ -441,14 +446,18 @@ impl RandomSessionRun {
         }
         if let Some(reason) = session.close_reason() {
             let is_right = self.has_shutdown && reason.cause == CloseCause::Shutdown;
-            assert!(is_right, "seed {}: {reason:?}", self.seed);
+            assert!(is_right, "seed {}: unexpected reason {reason:?}", self.seed);
         }
         let ours = session.options().settings();
         let windows = ours.requests_window + ours.replies_window * 2;
         let streams = (ours.streams_max + 4_000) as usize;
         let bound = windows as usize * 2 + streams * 4_096 + (16 << 20);
         let memory = session.memory_len();
-        assert!(memory <= bound, "seed {}: {memory} bytes", self.seed);
+        assert!(
+            memory <= bound,
+            "seed {}: memory limit exceeded: {memory} bytes",
+            self.seed
+        );
     }
 
     /// Delivers all data, answers all calls and reads all streams until nothing changes.
@@ -491,18 +500,25 @@ impl RandomSessionRun {
         for side in [0, 1] {
             let near = &self.models[side];
             let far = &self.models[1 - side];
-            assert!(near.pending.is_empty(), "seed {seed}: {:?}", near.pending);
+            assert!(
+                near.pending.is_empty(),
+                "seed {seed}: calls never completed: {:?}",
+                near.pending
+            );
             let unsent = near.unsent.intersection(&far.received).count();
-            assert_eq!(unsent, 0, "seed {seed}: not sent, and yet offered");
+            assert_eq!(
+                unsent, 0,
+                "seed {seed}: calls reported as unsent should not arrive"
+            );
             assert!(
                 near.acknowledged.is_subset(&far.accepted_numbers),
-                "seed {seed}"
+                "seed {seed}: every acknowledged call should have been accepted"
             );
             for (id, open) in &near.streams {
                 let Some(other) = far.streams.get(id).filter(|_| self.is_lossless) else {
                     continue;
                 };
-                assert!(other.has_ended, "seed {seed}: {id:?} has no end");
+                assert!(other.has_ended, "seed {seed}: {id:?} should have ended");
                 assert_eq!(other.read, open.sent, "seed {seed}: {id:?}");
             }
         }
@@ -574,11 +590,14 @@ fn connection_loss_fails_all_pending_operations() {
             for event in end.events() {
                 if let SessionEvent::CallCompleted { id, result } = event {
                     assert!(run.models[side].pending.remove(&id).is_some());
-                    assert!(result.is_err(), "seed {seed}");
+                    assert!(result.is_err(), "seed {seed}: the call should fail");
                 }
             }
             let pending = &run.models[side].pending;
-            assert!(pending.is_empty(), "seed {seed}: {pending:?}");
+            assert!(
+                pending.is_empty(),
+                "seed {seed}: calls never completed: {pending:?}"
+            );
             for id in run.models[side].streams.keys() {
                 while let Ok(ReadOutcome::Bytes(_)) = end.session.read(*id) {}
                 assert_ne!(
@@ -586,7 +605,10 @@ fn connection_loss_fails_all_pending_operations() {
                     Ok(ReadOutcome::Blocked),
                     "seed {seed}"
                 );
-                assert!(end.session.write_slice(*id, b"x").is_err(), "seed {seed}");
+                assert!(
+                    end.session.write_slice(*id, b"x").is_err(),
+                    "seed {seed}: the write should fail"
+                );
             }
             assert_eq!(end.session.next_timeout(), None);
         }
@@ -633,13 +655,16 @@ fn corrupted_session_bytes_never_panic() {
                 .session
                 .poll_transmit(START, &mut victim.out, BURST_LEN);
             assert!(victim.buffer.len() < 80_000 && victim.out.len() < 4 * BURST_LEN);
-            assert!(victim.session.memory_len() < 32 << 20, "seed {seed}");
+            assert!(
+                victim.session.memory_len() < 32 << 20,
+                "seed {seed}: memory should stay under 32 MiB"
+            );
         }
         violations += usize::from(victim.violation().is_some());
     }
     // Most corruption lands in a payload, so some runs won't produce a violation.
     assert!(
         runs < 100 || violations > runs / 10,
-        "{violations} of {runs} noticed"
+        "corruption was detected in only {violations} of {runs} runs"
     );
 }

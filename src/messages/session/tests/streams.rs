@@ -111,7 +111,10 @@ fn blocked_writer_gets_writable_event() {
         }
     };
     assert_eq!(outcome, WriteOutcome::Blocked(bytes));
-    assert!(total < (1 << 20) + 2 * state::UNSENT_LEN_MAX, "{total}");
+    assert!(
+        total < (1 << 20) + 2 * state::UNSENT_LEN_MAX,
+        "too many bytes buffered: {total}"
+    );
     assert_eq!(pair.dialer.session.write_slice(id, b"x"), Ok(0));
     while let Ok(ReadOutcome::Bytes(_)) = read(&mut pair.listener, id) {
         pair.deliver();
@@ -195,7 +198,11 @@ fn opening_stream_fails_when_rejected_or_unanswered() {
         id.unwrap()
     };
     let [refused, late, dropped] = std::array::from_fn(|_| open(&mut pair));
-    assert_eq!(pair.listener.events().len(), 2, "there are two slots");
+    assert_eq!(
+        pair.listener.events().len(),
+        2,
+        "only two streams should get a slot"
+    );
     let failure = RemoteFailure::NoHandler;
     pair.listener
         .session
@@ -204,7 +211,11 @@ fn opening_stream_fails_when_rejected_or_unanswered() {
     let result = Err(MessageError::NoHandler);
     let answered = |id, result| SessionEvent::StreamOpenCompleted { id, result };
     assert_eq!(pair.dialer.events(), [answered(refused, result)]);
-    assert_eq!(pair.listener.events().len(), 1, "a slot is free");
+    assert_eq!(
+        pair.listener.events().len(),
+        1,
+        "the third stream should take the freed slot"
+    );
     pair.dialer.session.drop_stream(pair.now, dropped);
     pair.deliver();
     assert!(pair.listener.session.accept_stream(dropped));

@@ -149,7 +149,7 @@ mod tests {
             assert_eq!(
                 chosen.first().copied(),
                 expected,
-                "{bound} with {candidates:?}"
+                "bound to {bound} with {candidates:?}"
             );
         }
     }

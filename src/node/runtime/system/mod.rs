@@ -191,14 +191,17 @@ mod tests {
         }));
         runtime.block_on(has_started).unwrap();
         drop(runtime);
-        assert!(release.send(()).is_ok(), "the drop outlasted the lookup");
+        assert!(
+            release.send(()).is_ok(),
+            "dropping the runtime should not wait for the lookup"
+        );
     }
 
     #[tokio::test]
     async fn panicking_blocking_task_returns_none() {
         let system: &dyn NodeRuntime = &SystemRuntime::default();
         assert_eq!(system.run_blocking(|| 1).await, Some(1));
-        let panics = || -> u8 { panic!("as a test wants") };
+        let panics = || -> u8 { panic!("deliberate panic") };
         assert_eq!(system.run_blocking(panics).await, None);
     }
 }

@@ -55,7 +55,10 @@ fn spawn_accept(
     let endpoint = endpoint.clone();
     let trust = trust.clone();
     tokio::spawn(async move {
-        let (incoming, _permit) = endpoint.accept().await.expect("it is open");
+        let (incoming, _permit) = endpoint
+            .accept()
+            .await
+            .expect("the endpoint should be open");
         incoming.accept(&trust, TEST_TIMEOUT).await
     })
 }
@@ -82,7 +85,7 @@ async fn quic_peers_derive_same_exporter() {
         let (LinkSecurity::Tls { exporter, .. }, LinkSecurity::Tls { exporter: same, .. }) =
             (dialed.security, accepted.security)
         else {
-            panic!("QUIC is TLS");
+            panic!("a QUIC link should be secured by TLS");
         };
         assert_eq!(exporter, same);
         assert!(dialed.correlation.is_some());
@@ -98,7 +101,7 @@ async fn quic_peers_derive_same_exporter() {
                 ..
             } = secured.security
             else {
-                panic!("QUIC is TLS");
+                panic!("a QUIC link should be secured by TLS");
             };
             assert_eq!(peer_leaf, Some(*other.leaf_sha256().as_bytes()));
             assert_eq!(our_leaf, Some(*own.leaf_sha256().as_bytes()));
@@ -199,7 +202,7 @@ async fn quic_refusal_reveals_no_details_to_the_peer() {
     let source = refused.source.unwrap();
     let Some(ConnectionError::ConnectionClosed(close)) = source.get_ref().unwrap().downcast_ref()
     else {
-        panic!("the handshake did not fail: {source}");
+        panic!("the peer should close the connection, got: {source}");
     };
     assert_eq!(close.reason, "invalid peer certificate: UnknownIssuer");
 }
@@ -241,7 +244,7 @@ async fn initial(trust: &TlsContext) -> Vec<u8> {
     let mut bytes = vec![0; 65_535];
     let len = tokio::select! {
         received = silent.recv(&mut bytes) => received.unwrap(),
-        _ = dialer.dial(to, &[], trust, TEST_TIMEOUT) => panic!("nobody answers"),
+        _ = dialer.dial(to, &[], trust, TEST_TIMEOUT) => panic!("the dial should hang"),
     };
     bytes.truncate(len);
     bytes
@@ -260,11 +263,18 @@ async fn initial_packet_gets_stateless_retry() {
     let mut reply = vec![0; 65_535];
     let received = timeout(TEST_TIMEOUT, socket.recv_from(&mut reply)).await;
     let (len, _) = received.unwrap().unwrap();
-    assert!(len < bytes.len(), "{len} bytes for {}", bytes.len());
+    assert!(
+        len < bytes.len(),
+        "the {len}-byte reply should be smaller than the {}-byte request",
+        bytes.len()
+    );
     // A long header of type Retry (RFC 9000 §17.2.5).
     assert_eq!(reply[0] & 0xF0, 0xF0);
     assert_eq!(listener.inner.open_connections(), 0);
-    assert!(!accepted.is_finished(), "nobody has knocked");
+    assert!(
+        !accepted.is_finished(),
+        "an Initial packet alone should not be accepted"
+    );
 }
 
 /// Replies to an unvalidated address must never be larger than the packet that triggered them.
@@ -306,7 +316,10 @@ async fn invalid_packets_are_not_amplified() {
             answered += len;
         }
         let head = &bytes[..bytes.len().min(8)];
-        assert!(answered <= bytes.len(), "{answered} bytes for {head:?}");
+        assert!(
+            answered <= bytes.len(),
+            "replies should not exceed the request, got {answered} bytes for {head:?}"
+        );
     }
 }
 
@@ -326,7 +339,7 @@ async fn quic_session_resumption_is_disabled() {
         let accepted = spawn_accept(&listener, &trust);
         let connecting = dialer.inner.connect_with(config.clone(), addr, "node");
         let Err(connecting) = connecting.unwrap().into_0rtt() else {
-            panic!("there is early data");
+            panic!("0-RTT should be unavailable");
         };
         let connection = connecting.await.unwrap();
         let (mut send, mut recv) = connection.open_bi().await.unwrap();
@@ -386,7 +399,7 @@ async fn silent_peer_hits_handshake_timeout() {
             return;
         }
     }
-    panic!("no dial was complete");
+    panic!("at least one dial should complete before the timeout");
 }
 
 /// As over TCP, a link must deliver its last frame before closing.
@@ -416,7 +429,7 @@ async fn refusal_frame_arrives_before_close() {
         .unwrap()
         .unwrap();
     let link::LinkEvent::Frame(frame) = event else {
-        panic!("{event:?}");
+        panic!("unexpected event: {event:?}");
     };
     assert_eq!(frame, refusal);
     drop(handle);

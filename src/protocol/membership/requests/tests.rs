@@ -191,7 +191,10 @@ impl Fixture {
     fn advance(&mut self, millis: u64) {
         let end = self.node.context.now + Duration::from_millis(millis);
         while let Some(at) = self.next_timeout().filter(|at| *at <= end) {
-            assert!(at > self.node.context.now, "a timer is due again and again");
+            assert!(
+                at > self.node.context.now,
+                "an expired timer should not stay due"
+            );
             self.node.context.now = at;
             self.input(|node| {
                 node.links.handle_silence(&mut node.context);
@@ -220,7 +223,7 @@ fn successful_dial_releases_work_queued_for_peer() {
     fixture.request("a");
     fixture.request("a");
     let [(0, link)] = fixture.dials[..] else {
-        panic!("the requests share one dial");
+        panic!("the requests should share one dial");
     };
     assert_eq!(fixture.take_sent(), []);
     fixture.open(link);
@@ -243,7 +246,10 @@ fn failed_dial_fails_each_waiting_request() {
     let mut fixture = Fixture::new(&[]);
     let requests: Vec<_> = (0..100).map(|_| fixture.request("a")).collect();
     assert!(fixture.fail_dial(0, RefusalCode::Busy));
-    assert!(!fixture.fail_dial(0, RefusalCode::Busy), "twice");
+    assert!(
+        !fixture.fail_dial(0, RefusalCode::Busy),
+        "a dial should fail only once"
+    );
     let failed = requests
         .into_iter()
         .map(|id| (id, Notice::Failed(RefusalCode::Busy)));
@@ -276,7 +282,7 @@ fn dial_queues_limited_number_of_bodies() {
     assert_eq!(
         fixture.sent[1].1,
         Frame::Body(vec![1]),
-        "a copy is not queued"
+        "duplicate bodies should not be queued"
     );
 }
 
@@ -301,7 +307,7 @@ fn slow_dial_is_hedged_with_growing_pauses() {
     assert_eq!(times, [0, 1_200, 3_600, 10_800]);
     assert!(
         !fixture.fail_dial(1, RefusalCode::Unreachable),
-        "a later dial may succeed"
+        "the request should wait for the remaining dials"
     );
     assert_eq!(fixture.take_notices(), [Notice::Delayed]);
 
@@ -333,7 +339,7 @@ fn reset_keeps_requests_off_the_spare_connection() {
     assert_eq!(fixture.take_sent(), []);
 
     let [(_, new)] = fixture.dials[..] else {
-        panic!("{:?}", fixture.dials);
+        panic!("unexpected dials: {:?}", fixture.dials);
     };
     fixture.open(new);
     let spare = LINKS[0];
@@ -416,7 +422,7 @@ fn repeated_request() -> (Fixture, [LinkId; 2]) {
     fixture.take_sent();
     fixture.advance(1_500);
     let [(1_500, new)] = fixture.dials[..] else {
-        panic!("{:?}", fixture.dials);
+        panic!("unexpected dials: {:?}", fixture.dials);
     };
     fixture.open(new);
     let request = Request::WantMetadata(Vec::new());
@@ -469,7 +475,11 @@ fn arriving_bytes_prevent_a_stall() {
 fn stall_timeout_follows_shorter_round_trip() {
     let mut round_trips = RoundTrips::default();
     round_trips.record(Duration::from_secs(4));
-    assert_eq!(round_trips.stall_timeout(), STALL_TIMEOUT, "one pause");
+    assert_eq!(
+        round_trips.stall_timeout(),
+        STALL_TIMEOUT,
+        "one slow round trip should not raise the timeout"
+    );
     round_trips.record(Duration::from_secs(2));
     assert_eq!(round_trips.stall_timeout(), Duration::from_secs(6));
 }
@@ -551,7 +561,11 @@ fn reply_must_match_its_request() {
         );
     }
     fixture.reply(LINKS[1], 1, Part::Last);
-    assert_eq!(fixture.take_notices(), [], "nobody else can answer");
+    assert_eq!(
+        fixture.take_notices(),
+        [],
+        "a reply on another link should be ignored"
+    );
 }
 
 #[test]
@@ -622,7 +636,7 @@ fn each_request_has_exactly_one_outcome() {
             let outcomes = notices.strip_prefix(&[Notice::Delayed]).unwrap_or(&notices);
             assert!(
                 matches!(outcomes, [Notice::Done | Notice::Failed(_)]),
-                "{id}: {notices:?}"
+                "request {id} should end exactly once: {notices:?}"
             );
             let is_sent =
                 |frame: &Frame| matches!(frame, Frame::Request { id: it, .. } if *it == id);

@@ -472,7 +472,10 @@ fn every_invariant_has_mutation_test() {
     let inside = CORE_FAULTS.iter().map(|(.., invariant)| invariant);
     let seen: Vec<_> = outside.chain(inside).collect();
     for invariant in Invariant::ALL {
-        assert!(seen.contains(&invariant), "{invariant} has no fault");
+        assert!(
+            seen.contains(&invariant),
+            "an injected fault should cover {invariant}"
+        );
     }
 }
 

@@ -436,19 +436,25 @@ mod tests {
             let draw = |seed| node_table().select(&set(text), &mut SimRng::new(seed, "sets"));
             assert_eq!(draw(1).len(), expected, "{text}");
             assert_eq!(draw(1), draw(1));
-            assert!((2..50).any(|seed| draw(seed) != draw(1)), "{text}");
+            assert!(
+                (2..50).any(|seed| draw(seed) != draw(1)),
+                "{text} should vary with the seed"
+            );
         }
     }
 
     #[test]
     fn scenario_selecting_unknown_nodes_is_rejected() {
         for text in ["n6", "n0", "n4..n2", "group:d", "zone:wst", "random:9"] {
-            assert!(node_table().validate(&set(text)).is_err(), "{text}");
+            assert!(
+                node_table().validate(&set(text)).is_err(),
+                "{text} should be rejected"
+            );
         }
         for text in ["al", "node3", "{}"] {
             assert!(
                 serde_saphyr::from_str::<NodeSelector>(text).is_err(),
-                "{text}"
+                "{text} should be rejected"
             );
         }
     }

@@ -169,7 +169,7 @@ mod tests {
             assert_eq!(String::from(share), text);
         }
         for text in ["5", "-1%", "100.1%", ".5%", "0.00001%", "+5%", "%"] {
-            assert!(share(text).is_err(), "{text}");
+            assert!(share(text).is_err(), "{text} should be rejected");
         }
         for text in ["250ms", "2s 300ms", "365d", "0s"] {
             let time = DurationSpec::try_from(text.to_owned()).unwrap();

@@ -88,7 +88,11 @@ fn broadcast_backlog_is_bounded_for_each_member() {
             let busy = Some((id("3"), Err(MessageError::refused(code))));
             assert_eq!(outcomes.next().await, busy);
             drop(outcomes);
-            assert_eq!(received.recv().await, Some(()), "a drop cancels nothing");
+            assert_eq!(
+                received.recv().await,
+                Some(()),
+                "dropping the outcomes should not cancel the broadcast"
+            );
 
             network.resume(3);
             assert_ne!(last.next().await, busy);

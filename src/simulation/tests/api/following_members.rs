@@ -66,7 +66,7 @@ fn measured_round_trip_matches_link_latency() {
             let round_trip = one.round_trip(&id(2)).ok_or("it is not measured")?;
             assert!(
                 (millis(40)..millis(50)).contains(&round_trip),
-                "{round_trip:?}"
+                "expected 40 to 50 ms, took {round_trip:?}"
             );
             assert_eq!(one.round_trip(&id(9)), None);
             Ok(())
@@ -108,7 +108,11 @@ fn handlers_exist_before_node_is_live() {
     for_each_seed(seeds(1..=3), async |network| {
         let one = network.node(1).start().await?;
         let two = network.node(2).start_with(|node| {
-            assert_eq!(node.events().position(), 0, "nothing has happened yet");
+            assert_eq!(
+                node.events().position(),
+                0,
+                "setup should run before the first event"
+            );
             node.messenger().handle("hello", async |_| "hi").forever();
         });
         let request = async {
@@ -129,7 +133,10 @@ fn joined_node_has_another_live_member() {
         for number in 1..=3 {
             let node = network.node(number).metadata("role", "api").start().await?;
             node.joined().await?;
-            assert!(node.live().len() >= number.min(2), "member {number}");
+            assert!(
+                node.live().len() >= number.min(2),
+                "member {number} should see a live peer after joining"
+            );
             nodes.push(node);
         }
         Ok(())

@@ -72,7 +72,7 @@ pub(super) async fn cluster<const N: usize>(
         let echo = async |request: Request| request.into_payload();
         node.messenger().handle("echo", echo).forever();
     }
-    Ok(nodes.try_into().expect("there are N"))
+    Ok(nodes.try_into().unwrap())
 }
 
 /// Registers a handler that counts the messages received on `subject`.
@@ -219,12 +219,16 @@ fn leave_ends_under_endless_load() {
             sleep(millis(200)).await;
             let began = Instant::now();
             leave_cleanly(&one).await;
-            assert!(began.elapsed() < secs(2), "{:?}", began.elapsed());
+            assert!(
+                began.elapsed() < secs(2),
+                "expected under 2 s, took {:?}",
+                began.elapsed()
+            );
         };
         tokio::select! {
             biased;
             () = leave => {}
-            () = load => unreachable!("it is endless"),
+            () = load => unreachable!(),
         }
         assert_eq!(value(&two, 1, "number"), value(&one, 1, "number"));
         let mut errors = Vec::new();
@@ -270,7 +274,11 @@ fn live_member_refuses_nothing_beside_silent_one() {
                     two.messenger().request(&id(1), "echo", "").await?;
                     sleep(millis(5)).await;
                 }
-                assert!(began.elapsed() < secs(1), "{:?}", began.elapsed());
+                assert!(
+                    began.elapsed() < secs(1),
+                    "expected under 1 s, took {:?}",
+                    began.elapsed()
+                );
                 TestResult::Ok(())
             };
             let (reason, requests) = tokio::join!(one.leave(secs(1)), requests);
@@ -335,7 +343,11 @@ fn unchanged_metadata_waits_for_no_silent_member() {
         network.partition(&[&[1], &[2]]);
         let began = Instant::now();
         leave_cleanly(&one).await;
-        assert!(began.elapsed() < secs(1), "{:?}", began.elapsed());
+        assert!(
+            began.elapsed() < secs(1),
+            "expected under 1 s, took {:?}",
+            began.elapsed()
+        );
         Ok(())
     });
 }
@@ -352,7 +364,11 @@ fn idle_node_leaves_promptly_beside_silent_member() {
         network.pause(3);
         let began = Instant::now();
         let reason = one.leave(TIMEOUT).await;
-        assert!(began.elapsed() < secs(2), "{:?}", began.elapsed());
+        assert!(
+            began.elapsed() < secs(2),
+            "expected under 2 s, took {:?}",
+            began.elapsed()
+        );
         assert!(
             matches!(
                 reason,
@@ -554,7 +570,7 @@ fn rolling_restart_under_loss_refuses_no_request() {
         tokio::select! {
             biased;
             restarted = restarts => restarted?,
-            () = load => unreachable!("it is endless"),
+            () = load => unreachable!(),
         }
         for replies in replies {
             for (member, reply) in replies.join_all().await {
@@ -582,7 +598,11 @@ fn isolated_node_leaves_within_a_second() {
             ),
             "{reason:?}"
         );
-        assert!(began.elapsed() < secs(1), "{:?}", began.elapsed());
+        assert!(
+            began.elapsed() < secs(1),
+            "expected under 1 s, took {:?}",
+            began.elapsed()
+        );
         Ok(())
     });
 }

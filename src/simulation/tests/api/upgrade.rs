@@ -166,7 +166,7 @@ fn roll_in_and_out(setup: Setup) {
         let transcript = network.transcript();
         for change in transcript.changes() {
             let is_accused = matches!(change.to.state, MemberState::Suspect | MemberState::Dead);
-            assert!(!is_accused, "{change:?}");
+            assert!(!is_accused, "unexpected accusation: {change:?}");
         }
         for line in transcript.to_string().lines() {
             assert!(!line.to_lowercase().contains("violat"), "{line}");

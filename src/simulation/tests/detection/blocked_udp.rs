@@ -98,7 +98,10 @@ fn rolling_restart_is_not_blamed_on_a_firewall() {
             network.run_for(Duration::from_millis(150)).unwrap();
             network.start(*node);
             let rejoined = network.run_until(secs(20), TEN_MS, Network::views_are_complete);
-            assert!(rejoined.unwrap().is_some(), "seed {seed}");
+            assert!(
+                rejoined.unwrap().is_some(),
+                "seed {seed}: the node should rejoin"
+            );
         }
         network.run_for(TWO_ROUNDS).unwrap();
         assert_eq!(firewall_warnings(&network), 0, "seed {seed}");

@@ -205,7 +205,7 @@ fn requests_succeed_once_link_to_newcomer_opens() {
                     let reply = messenger
                         .request_with_timeout(secs(1), to, "ping", "")
                         .await;
-                    assert!(reply.is_err(), "{effect:?}");
+                    assert!(reply.is_err(), "the request should fail under {effect:?}");
                 }
                 sleep(secs(1) / 2).await;
             }

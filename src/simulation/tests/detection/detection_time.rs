@@ -34,7 +34,7 @@ fn detection_time(lose: fn(&mut Network, NodeId), count: u32, gone: usize, seed:
             .all(|node| network.live_members_seen_by(*node) == left.len())
     };
     let took = network.run_until(secs(120), TEN_MS, is_known).unwrap();
-    took.unwrap_or_else(|| panic!("{}", network.transcript()))
+    took.unwrap_or_else(|| panic!("the failure should be detected\n{}", network.transcript()))
 }
 
 /// Returns the nodes other than `but` that have declared any of `subjects` dead.
@@ -56,7 +56,10 @@ fn crashes_are_detected_within_second() {
         for seed in seeds(1..=3) {
             let took = detection_time(Network::crash, count, gone, seed);
             let limit = Duration::from_millis(limit);
-            assert!(took <= limit, "{gone} of {count}, seed {seed}: {took:?}");
+            assert!(
+                took <= limit,
+                "seed {seed}: detection of {gone} of {count} took {took:?}, over {limit:?}"
+            );
         }
     }
 }
@@ -141,7 +144,10 @@ fn detection_times_after_stall(count: u32, seed: u64) -> Vec<Duration> {
 fn small_cluster_detects_kill_after_stall_at_once() {
     for seed in seeds(1..=20) {
         let times = detection_times_after_stall(7, seed);
-        assert!(times.iter().all(|it| *it <= secs(1)), "{seed}: {times:?}");
+        assert!(
+            times.iter().all(|it| *it <= secs(1)),
+            "seed {seed}: detection should take at most 1 s: {times:?}"
+        );
     }
 }
 
@@ -163,8 +169,14 @@ fn assert_few_members_detect_kill_late(count: u32) {
         let times = detection_times_after_stall(count, seed);
         let late = &times[times.partition_point(|it| *it <= secs(1))..];
         println!("{count} members, seed {seed}: {late:.1?}");
-        assert!(late.len() <= 6, "seed {seed}: {late:?}");
-        assert!(late.iter().all(|it| *it <= secs(6)), "{seed}: {late:?}");
+        assert!(
+            late.len() <= 6,
+            "seed {seed}: too many late detections: {late:?}"
+        );
+        assert!(
+            late.iter().all(|it| *it <= secs(6)),
+            "seed {seed}: detection should take at most 6 s: {late:?}"
+        );
     }
 }
 
@@ -182,7 +194,10 @@ fn local_preset_detects_silent_host_within_second() {
             .collect();
         network.start_all();
         network.run_for(secs(5)).unwrap();
-        assert!(network.views_are_complete(), "seed {seed}");
+        assert!(
+            network.views_are_complete(),
+            "seed {seed}: the views should have converged"
+        );
         let (silent, left) = nodes.split_last().unwrap();
         network.vanish(*silent);
         network.run_for(secs(1)).unwrap();
@@ -207,7 +222,10 @@ fn silent_hosts_are_detected_in_bounded_time() {
         for seed in seeds(1..=3) {
             let took = detection_time(Network::vanish, count, gone, seed);
             let limit = Duration::from_millis(limit);
-            assert!(took <= limit, "{gone} of {count}, seed {seed}: {took:?}");
+            assert!(
+                took <= limit,
+                "seed {seed}: detection of {gone} of {count} took {took:?}, over {limit:?}"
+            );
         }
     }
 }
@@ -228,7 +246,10 @@ fn lost_rack_changes_view_at_most_twice() {
                 .filter(|change| change.observer == *node && change.to.state == MemberState::Dead)
                 .map(|death| death.at)
                 .collect();
-            assert!(moments.len() <= 2, "seed {seed}: {moments:?}");
+            assert!(
+                moments.len() <= 2,
+                "seed {seed}: deaths should come in at most two batches: {moments:?}"
+            );
         }
     }
 }
@@ -273,7 +294,7 @@ fn partition_gets_short_final_checks() {
     );
     // A full final check would send two ping-reqs per pair.
     let sent = ping_reqs(&network) - before;
-    assert!(sent < 20 * 20, "{sent}");
+    assert!(sent < 20 * 20, "too many ping-reqs sent: {sent}");
 }
 
 #[test]
@@ -316,5 +337,8 @@ fn idle_member_sends_two_datagrams_per_second() {
     let before = sent(&network);
     network.run_for(secs(100)).unwrap();
     let during = sent(&network) - before;
-    assert!(during.abs_diff(2 * 10 * 100) <= 20, "{during}");
+    assert!(
+        during.abs_diff(2 * 10 * 100) <= 20,
+        "expected about 2,000 datagrams, got {during}"
+    );
 }

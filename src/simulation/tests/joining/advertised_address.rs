@@ -118,7 +118,10 @@ async fn wait_until_whole(nodes: &[Node; 2], ips: [&str; 2]) -> TestResult<()> {
 async fn assert_stays_whole(nodes: &[Node; 2], ips: [&str; 2], time: Duration) {
     for _ in 0..time.div_duration_f64(POLL_INTERVAL) as u32 {
         let found = nodes.each_ref().map(|node| (node.addr(), node.is_ready()));
-        assert!(is_whole(nodes, ips), "addresses and readiness: {found:?}");
+        assert!(
+            is_whole(nodes, ips),
+            "both nodes should stay ready at {ips:?}, got {found:?}"
+        );
         sleep(POLL_INTERVAL).await;
     }
 }
@@ -180,7 +183,10 @@ fn cluster_forms_if_only_ready_nodes_have_names() {
         let nodes = site.start_pair(Naming::Named, &NAMES).await?;
         sleep(secs(1)).await;
         for (node, name) in nodes.iter().zip(NAMES) {
-            assert!(node.is_ready(), "{name} is waiting for its name");
+            assert!(
+                node.is_ready(),
+                "{name} should be ready before its name resolves"
+            );
             site.network.set_dns(name, None);
         }
         wait_until_whole(&nodes, PRIVATE).await
@@ -205,7 +211,10 @@ fn slow_lookup_does_not_delay_other_contact_points() {
     for_each_site(async |site| {
         site.network.delay_dns("slow", LONG_FAULT);
         let two = site.start("n2", None, &["slow", "n1"]).await?;
-        assert!(site.network.elapsed() < secs(1), "the start was delayed");
+        assert!(
+            site.network.elapsed() < secs(1),
+            "a slow lookup should not delay startup"
+        );
         // Let the first dial fail so that the join needs a retry.
         sleep(secs(3)).await;
         let one = site.start("n1", None, &[]).await?;
@@ -222,7 +231,7 @@ fn slow_lookup_does_not_delay_leave() {
         let started = site.network.elapsed();
         nodes[1].leave(secs(5)).await;
         let took = site.network.elapsed() - started;
-        assert!(took < secs(1), "{took:?}");
+        assert!(took < secs(1), "expected under 1 s, took {took:?}");
         Ok(())
     });
 }

@@ -102,7 +102,10 @@ fn contact_points_in_both_clusters_merge_them() {
     // Both ends of the connection report the merge.
     let nodes = network.nodes();
     let counts = count_events(&mut network, &nodes, "ClustersMerged");
-    assert!(counts.iter().sum::<usize>() >= 2, "{counts:?}");
+    assert!(
+        counts.iter().sum::<usize>() >= 2,
+        "expected at least two reports, got {counts:?}"
+    );
 }
 
 /// Each node lists the earlier ones as contact points, so several of them found a cluster at once.

@@ -68,7 +68,10 @@ fn rolling_restart_causes_only_ignored_refusals() {
         };
         let assert_no_alert = |node: &Node| {
             for refusal in AdminHandle::new(node).refusals() {
-                assert!(ignored.contains(refusal.code.as_str()), "{refusal:?}");
+                assert!(
+                    ignored.contains(refusal.code.as_str()),
+                    "the alert should ignore {refusal:?}"
+                );
             }
         };
         let mut nodes = Vec::new();

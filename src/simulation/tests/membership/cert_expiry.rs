@@ -49,9 +49,12 @@ fn untrusted(network: &Network, node: NodeId) -> Vec<RefusalCode> {
 fn keep_policy_retains_member_with_expired_certificate() {
     let (mut network, nodes) = formed(CertExpiryPolicy::Keep, None);
     let [first, second, last] = nodes[..] else {
-        panic!("three nodes");
+        panic!("expected three nodes");
     };
-    assert!(links_to(&network, first, 2) > 0, "it has joined there");
+    assert!(
+        links_to(&network, first, 2) > 0,
+        "member 2 should be connected before its certificate expires"
+    );
     let soonest = network
         .membership(first)
         .unwrap()
@@ -67,14 +70,17 @@ fn keep_policy_retains_member_with_expired_certificate() {
         assert_eq!(seen, Some(MemberState::Alive), "{}", network.transcript());
         assert_eq!(links_to(&network, node, 2), 0);
     }
-    assert!(links_to(&network, first, 1) > 0, "others keep theirs");
+    assert!(
+        links_to(&network, first, 1) > 0,
+        "members with valid certificates should stay connected"
+    );
 }
 
 #[test]
 fn evict_policy_removes_member_with_expired_certificate() {
     let (mut network, nodes) = formed(CertExpiryPolicy::Evict, None);
     let [first, second, last] = nodes[..] else {
-        panic!("three nodes");
+        panic!("expected three nodes");
     };
     network
         .run_for(CERT_LIFETIME + Duration::from_secs(30))
@@ -103,6 +109,10 @@ fn periodic_certificate_reverification_keeps_connections() {
             .saturating_since(verified_at),
         Duration::from_secs(20)
     );
-    assert_eq!(links_to(&network, first, 1), before, "nobody notices");
+    assert_eq!(
+        links_to(&network, first, 1),
+        before,
+        "reverification should not affect connections"
+    );
     assert!(network.views_are_complete());
 }

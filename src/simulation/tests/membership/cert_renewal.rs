@@ -61,13 +61,17 @@ fn full_credential_rotation_causes_no_failures() {
             network.renew_certificate(*node, step(number), DEFAULT_TRUST_OVERLAP);
             network.run_for(secs(3)).unwrap();
         }
-        assert!(network.views_are_complete(), "{}", network.transcript());
+        assert!(
+            network.views_are_complete(),
+            "the views should have converged\n{}",
+            network.transcript()
+        );
     }
     network.run_for(secs(10)).unwrap();
     assert_eq!(failure_counts(&network, &nodes), failed_before);
     assert!(
         had_no_suspicions(&network, before),
-        "{}",
+        "no member should be suspected\n{}",
         network.transcript()
     );
     for node in &nodes {
@@ -102,7 +106,11 @@ fn untrusted_member_is_dropped_until_trusted_again() {
     let state = membership_of(&network, nodes[0])
         .member(&other)
         .map(Member::state);
-    assert_eq!(state, Some(MemberState::Dead), "in no view");
+    assert_eq!(
+        state,
+        Some(MemberState::Dead),
+        "the untrusted member should be declared dead"
+    );
     let untrusted = membership_of(&network, nodes[0]).certificates().untrusted();
     assert_eq!(untrusted.len(), 1);
     assert_eq!(
@@ -110,12 +118,15 @@ fn untrusted_member_is_dropped_until_trusted_again() {
         (&other, RefusalCode::UnknownIssuer)
     );
     let hashes = hashes(&network, &nodes[..2]);
-    assert_eq!(hashes[0], hashes[1], "views do not seem to differ");
+    assert_eq!(
+        hashes[0], hashes[1],
+        "distrust should not make the view hashes differ"
+    );
     let own = Some(MemberState::Alive);
     assert_eq!(
         network.state_seen_by(nodes[1], nodes[2]),
         own,
-        "others trust it"
+        "nodes that trust the member should still see it alive"
     );
     assert_eq!(network.state_seen_by(nodes[1], nodes[0]), own);
 
@@ -144,7 +155,11 @@ fn untrusted_member_is_dropped_until_trusted_again() {
         DEFAULT_TRUST_OVERLAP,
     );
     let back = network.run_until(secs(15), STEP, Network::views_are_complete);
-    assert!(back.unwrap().is_some(), "{}", network.transcript());
+    assert!(
+        back.unwrap().is_some(),
+        "the member should be readmitted\n{}",
+        network.transcript()
+    );
     assert!(
         membership_of(&network, nodes[0])
             .certificates()
@@ -180,7 +195,7 @@ fn joiner_lists_members_with_unknown_ca_as_untrusted() {
     assert_eq!(
         membership_of(&network, joiner).stats().records,
         before,
-        "it is asked for once"
+        "the untrusted record should not be fetched again"
     );
     // The joiner sees the member die, just like everyone else.
     network.crash(nodes[2]);
@@ -227,7 +242,7 @@ fn last_of_rapid_certificate_reloads_wins() {
     assert!(network.views_are_complete());
     assert!(
         had_no_suspicions(&network, before),
-        "{}",
+        "no member should be suspected\n{}",
         network.transcript()
     );
     let leaf = |trust: &TlsContext| *trust.leaf_sha256().as_bytes();
@@ -236,7 +251,11 @@ fn last_of_rapid_certificate_reloads_wins() {
         assert_eq!(own.pending(), None);
         let presented = network.world.hosts[*node].trust();
         assert_eq!(leaf(presented), leaf(&authorities[1].trust(number, 4)));
-        assert_eq!(presented.previous_anchors().count(), 0, "they have ended");
+        assert_eq!(
+            presented.previous_anchors().count(),
+            0,
+            "the previous trust anchors should have expired"
+        );
     }
 }
 
@@ -262,7 +281,11 @@ fn old_ca_stays_trusted_while_members_still_use_it() {
         network.run_for(secs(200)).unwrap();
         let is_healthy =
             |network: &Network| network.views_are_complete() && had_no_suspicions(network, before);
-        assert!(is_healthy(&network), "{seed}: {}", network.transcript());
+        assert!(
+            is_healthy(&network),
+            "seed {seed}: the cluster should be healthy\n{}",
+            network.transcript()
+        );
 
         // The operator fixes the files one node at a time.
         for (number, node) in (0..).zip(&nodes) {
@@ -270,7 +293,11 @@ fn old_ca_stays_trusted_while_members_still_use_it() {
             network.run_for(secs(5)).unwrap();
         }
         network.run_for(secs(200)).unwrap();
-        assert!(is_healthy(&network), "{seed}: {}", network.transcript());
+        assert!(
+            is_healthy(&network),
+            "seed {seed}: the cluster should be healthy\n{}",
+            network.transcript()
+        );
         for node in &nodes {
             assert_eq!(
                 network.world.hosts[*node]
@@ -295,7 +322,11 @@ fn dropping_leaked_ca_keeps_healthy_nodes_connected() {
             network.renew_certificate(*node, new.trust(number, 1), DEFAULT_TRUST_OVERLAP);
         }
         network.run_for(secs(30)).unwrap();
-        assert!(network.views_are_complete(), "{}", network.transcript());
+        assert!(
+            network.views_are_complete(),
+            "the views should have converged\n{}",
+            network.transcript()
+        );
         network.renew_certificate(healthy[0], new.trust(0, 1), Duration::ZERO);
         network.run_for(secs(15)).unwrap();
         let alive = Some(MemberState::Alive);
@@ -381,6 +412,10 @@ fn only_objecting_majority_delays_certificate_switch_beyond_ten_minutes() {
         assert_eq!(distrusted_by.len(), nodes.len() - 3);
         network.run_for(secs(600)).unwrap();
         assert_eq!(waiting(&network).is_some(), is_majority, "{count} members");
-        assert!(network.views_are_complete(), "{}", network.transcript());
+        assert!(
+            network.views_are_complete(),
+            "the views should have converged\n{}",
+            network.transcript()
+        );
     }
 }

@@ -51,10 +51,23 @@ fn assert_keeps_connections(network: &mut Network, nodes: &[NodeId]) {
     );
     for (node, (segments_before, syncs_before)) in nodes.iter().zip(before) {
         let (segments, syncs) = counters(network, *node);
-        assert_eq!(segments, segments_before, "{node:?} has had handshakes");
-        assert!(syncs - syncs_before >= u64::from(SYNCS - 1), "{node:?}");
-        assert!(links(node) <= IDLE_MAX, "{node:?} has {}", links(node));
-        assert!(links(node) >= MONITORED.min(nodes.len() - 1), "{node:?}");
+        assert_eq!(
+            segments, segments_before,
+            "{node:?} should need no new handshakes"
+        );
+        assert!(
+            syncs - syncs_before >= u64::from(SYNCS - 1),
+            "{node:?} should keep syncing"
+        );
+        assert!(
+            links(node) <= IDLE_MAX,
+            "{node:?} has too many connections: {}",
+            links(node)
+        );
+        assert!(
+            links(node) >= MONITORED.min(nodes.len() - 1),
+            "{node:?} has too few connections"
+        );
     }
 }
 
@@ -89,7 +102,10 @@ fn eighth_member_ends_spare_connections() {
     }
     network.run_for(SETTLE_TIME).unwrap();
     let counts = link_counts(&network, first);
-    assert!(counts.iter().all(|count| *count >= 2 * 6), "{counts:?}");
+    assert!(
+        counts.iter().all(|count| *count >= 2 * 6),
+        "expected at least 12 each, got {counts:?}"
+    );
     network.start(*last);
     network.run_for(SETTLE_TIME).unwrap();
     assert_eq!(link_counts(&network, &nodes), [7; 8]);

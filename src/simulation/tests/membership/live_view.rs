@@ -8,7 +8,11 @@ use phalanx_test_support::seeds;
 const SEEDS: u64 = 5;
 
 fn view(network: &Network, node: NodeId) -> LiveView {
-    LiveView::new(network.membership(node).expect("it runs"))
+    LiveView::new(
+        network
+            .membership(node)
+            .expect("the node should be running"),
+    )
 }
 
 fn ids(network: &Network, node: NodeId) -> Vec<String> {
@@ -46,8 +50,12 @@ fn joiner_with_metadata_becomes_live_within_second() {
             let found = network
                 .run_until(secs(10), TEN_MS, are_views_complete)
                 .unwrap();
-            let took = found.unwrap_or_else(|| panic!("seed {seed}: node {number} is not live"));
-            assert!(took < secs(1), "seed {seed}: node {number} took {took:?}");
+            let took =
+                found.unwrap_or_else(|| panic!("seed {seed}: node {number} should become live"));
+            assert!(
+                took < secs(1),
+                "seed {seed}: node {number} should be live within 1 s, took {took:?}"
+            );
             network.run_for(secs(2)).unwrap();
         }
     }
@@ -70,11 +78,11 @@ fn live_views_converge_after_repeated_partitions() {
             let healed = network
                 .run_until(secs(30), TEN_MS, are_views_complete)
                 .unwrap();
-            assert!(healed.is_some(), "seed {seed}: the views differ");
+            assert!(healed.is_some(), "seed {seed}: the views should converge");
             network.run_for(secs(10)).unwrap();
             assert!(
                 are_views_complete(&network),
-                "seed {seed}: the views differ again"
+                "seed {seed}: the views should stay converged"
             );
         }
     }

@@ -40,7 +40,11 @@ fn both_peers_list_messaging_connection_until_it_closes() {
     let after = [0, 1].map(|node| pooled(&network, nodes[node]));
     assert_eq!(before, after);
     network.run_for(secs(300)).unwrap();
-    assert_eq!(links_to(&network, nodes[1], 0), 1, "it has no age");
+    assert_eq!(
+        links_to(&network, nodes[1], 0),
+        1,
+        "a messaging connection should not be closed for its age"
+    );
     network.command(nodes[0], |core, now| core.disconnect(now, link));
     network.run_for(secs(1)).unwrap();
     assert_eq!(links_to(&network, nodes[0], 1), 0);
@@ -141,7 +145,7 @@ fn messaging_connection_closes_when_peer_leaves_or_dies() {
             .messages()
             .map(|(link, _)| link)
             .collect();
-        assert_eq!(left, [other], "{what}: others keep theirs");
+        assert_eq!(left, [other], "{what}: other connections should stay open");
     }
 }
 
@@ -164,5 +168,8 @@ fn messaging_connection_closes_when_peer_certificate_expires() {
         RefusalCode::CertificateExpired
     );
     let member = network.membership(nodes[0]).unwrap().member(&id(1));
-    assert!(member.unwrap().state().is_live(), "it is kept as a member");
+    assert!(
+        member.unwrap().state().is_live(),
+        "the peer should remain a live member"
+    );
 }

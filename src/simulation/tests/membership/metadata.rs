@@ -140,7 +140,7 @@ fn assert_owner_rarely_responds(count: u32, spread: Spread, responses_max: u64) 
         let responses = sent(&network, owner) - before;
         assert!(
             responses <= responses_max,
-            "the owner answered {responses} times"
+            "the owner should respond at most {responses_max} times, got {responses}"
         );
     }
 }
@@ -198,7 +198,7 @@ fn new_generation_never_shows_stale_metadata() {
             seen += 1;
         }
     }
-    assert!(seen > 0, "the new generation is seen");
+    assert!(seen > 0, "the new generation should become visible");
 }
 
 #[test]
@@ -216,7 +216,10 @@ fn refutation_preserves_draining_state() {
     for observer in &nodes {
         let core = network.membership(*observer).unwrap();
         assert!(core.member(&id).unwrap().state().is_live());
-        assert!(LiveView::new(core).get(&id).is_none(), "{observer:?}");
+        assert!(
+            LiveView::new(core).get(&id).is_none(),
+            "{observer:?} should not list the member as live"
+        );
         assert_eq!(LiveView::new(core).len(), 4);
     }
 }
@@ -319,7 +322,10 @@ fn assert_metadata_stays_fresh(count: u32) {
             millis(step),
             secs(8),
         );
-        assert!(oldest < secs(5), "{owners} owners, {round_trip} ms");
+        assert!(
+            oldest < secs(5),
+            "{owners} owners, {round_trip} ms: copies should be under 5 s old, got {oldest:?}"
+        );
     }
 }
 
@@ -364,7 +370,10 @@ fn single_change_spreads_without_delay() {
 fn broadcast_change_spreads_within_300_ms() {
     let (mut network, nodes) = cluster_with(22, |options| options.params.broadcast_updates = true);
     let elapsed = time_to_spread(&mut network, nodes[3], "new");
-    assert!(elapsed <= Duration::from_millis(300), "{elapsed:?}");
+    assert!(
+        elapsed <= Duration::from_millis(300),
+        "expected at most 300 ms, took {elapsed:?}"
+    );
 }
 
 /// Fifty members with TLS each change one key every 5 s. The book quotes the figures printed here.

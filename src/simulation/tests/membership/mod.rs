@@ -30,7 +30,10 @@ fn record_signatures_are_verified_only_once() {
             change.observer == node && change.to.state == phalanx_gossip::member::MemberState::Alive
         });
         let records = network.membership(node).unwrap().stats().records;
-        assert!(records.verified <= adopted.count() as u64, "{records:?}");
+        assert!(
+            records.verified <= adopted.count() as u64,
+            "only adopted records should be verified: {records:?}"
+        );
         assert_eq!(
             (records.forged, records.other_key, records.waiting),
             (0, 0, 0)

@@ -26,9 +26,12 @@ fn partition_and_heal(network: &mut Network, groups: [&[NodeId]; 2]) -> Duration
     network.run_for(secs(60)).unwrap();
     network.remove_rule(partition);
     let nodes = groups.concat();
-    assert!(!is_converged(network, &nodes), "they did not notice");
+    assert!(
+        !is_converged(network, &nodes),
+        "the partition should have split the views"
+    );
     let healed = network.run_until(secs(300), TEN_MS, |network| is_converged(network, &nodes));
-    healed.unwrap().expect("it heals at all")
+    healed.unwrap().expect("the partition should heal")
 }
 
 /// Asserts that at most one run in ten takes longer than five seconds.
@@ -37,7 +40,10 @@ fn assert_fast(what: &str, healing_time: impl Fn(u64) -> Duration) {
     took.sort_unstable();
     println!("{what}: {took:.1?}");
     let slow = took.iter().filter(|took| **took > secs(5)).count();
-    assert!(slow <= took.len() / 10, "{what}: {took:?}");
+    assert!(
+        slow <= took.len() / 10,
+        "{what}: too many slow runs: {took:?}"
+    );
 }
 
 /// Every node uses the first one as its contact point.

@@ -75,7 +75,11 @@ async fn run_quorum_faults(network: Testbed, voters: usize) -> TestResult<()> {
     let first = cluster.start(0).await?;
     assert_quorum_stays(&[&first], Unknown, Duration::from_millis(4_150)).await;
     sleep(Duration::from_millis(110)).await;
-    assert_eq!(first.quorum(), Minority, "it is alone");
+    assert_eq!(
+        first.quorum(),
+        Minority,
+        "a lone voter should be in the minority"
+    );
     let mut nodes = vec![first];
     for index in 1..voters {
         nodes.push(cluster.start(index).await?);
@@ -95,7 +99,11 @@ async fn run_quorum_faults(network: Testbed, voters: usize) -> TestResult<()> {
                 0 => nodes[index].abort().await,
                 _ => nodes[index].leave(secs(1)).await,
             };
-            assert_eq!(nodes[index].quorum(), Minority, "it has ended");
+            assert_eq!(
+                nodes[index].quorum(),
+                Minority,
+                "a stopped node should report a minority"
+            );
             sleep(secs(network.random(10))).await;
             let restarted = cluster.start(index).await?;
             wait_for_all_voters(&[&restarted]).await?;
@@ -104,7 +112,7 @@ async fn run_quorum_faults(network: Testbed, voters: usize) -> TestResult<()> {
         let restarted = tokio::select! {
             biased;
             restarted = restart => restarted?,
-            () = assert_quorum_stays(&others, Majority, secs(1_000)) => unreachable!("it is back by then"),
+            () = assert_quorum_stays(&others, Majority, secs(1_000)) => unreachable!("restart hung"),
         };
         nodes[index] = restarted;
         wait_for_all_voters(&nodes.iter().collect::<Vec<_>>()).await?;
@@ -135,7 +143,7 @@ async fn run_quorum_faults(network: Testbed, voters: usize) -> TestResult<()> {
     wait_for_all_voters(&all).await?;
 
     // Pause one process.
-    nodes.pop().expect("there are voters").leave(secs(1)).await;
+    nodes.pop().unwrap().leave(secs(1)).await;
     let seen = Arc::new(Mutex::new(Vec::new()));
     let last = cluster.ids[voters - 1].clone();
     let recorded = Arc::clone(&seen);
@@ -144,7 +152,7 @@ async fn run_quorum_faults(network: Testbed, voters: usize) -> TestResult<()> {
         let node = cluster.start(voters - 1).await?;
         wait_for_all_voters(&[&node]).await?;
         loop {
-            recorded.lock().expect("nobody panics").push(node.quorum());
+            recorded.lock().unwrap().push(node.quorum());
             sleep(POLL_INTERVAL).await;
         }
         #[expect(unreachable_code, reason = "it gives the program a type")]
@@ -152,19 +160,23 @@ async fn run_quorum_faults(network: Testbed, voters: usize) -> TestResult<()> {
     };
     drop(network.spawn(&last, program));
     let is_back = async || {
-        while seen.lock().expect("nobody panics").last() != Some(&Majority) {
+        while seen.lock().unwrap().last() != Some(&Majority) {
             sleep(POLL_INTERVAL).await;
         }
     };
     timeout(RECOVERY_TIMEOUT, is_back()).await?;
     wait_for_all_voters(&others).await?;
     network.pause(&last);
-    seen.lock().expect("nobody panics").clear();
+    seen.lock().unwrap().clear();
     assert_quorum_stays(&others, Majority, secs(5 + network.random(60))).await;
     network.resume(&last);
     timeout(RECOVERY_TIMEOUT, is_back()).await?;
-    let first_seen = seen.lock().expect("nobody panics").first().copied();
-    assert_eq!(first_seen, Some(Unknown), "right after the pause");
+    let first_seen = seen.lock().unwrap().first().copied();
+    assert_eq!(
+        first_seen,
+        Some(Unknown),
+        "quorum should be unknown right after a pause"
+    );
     Ok(())
 }
 

@@ -30,7 +30,7 @@ fn detection_time(certificates: &[u32], silent: Range<usize>) -> Duration {
         };
         let all_know = |network: &Network| nodes.iter().all(|node| knows(network, *node));
         let took = network.run_until(secs(60), STEP, all_know).unwrap();
-        took.expect("all know within a minute")
+        took.expect("all nodes should detect the loss within a minute")
     })
 }
 
@@ -45,7 +45,7 @@ fn assert_detection_ignores_sharing(sites: &[usize], silent: Range<usize>) {
         let took = detection_time(&certificates, silent.clone());
         assert!(
             took.abs_diff(baseline) <= secs(1) + detection_tolerance(RUNS),
-            "{certificates:?}, losing {silent:?}: {took:?}, not {baseline:?}"
+            "{certificates:?}, losing {silent:?}: expected about {baseline:?}, took {took:?}"
         );
     }
 }

@@ -140,7 +140,11 @@ pub(super) fn cluster(
     let formed = network
         .run_until(secs(10), STEP, Network::views_are_complete)
         .unwrap();
-    assert!(formed.is_some(), "seed {seed}: {}", network.transcript());
+    assert!(
+        formed.is_some(),
+        "seed {seed}: the cluster should form\n{}",
+        network.transcript()
+    );
     (network, nodes)
 }
 

@@ -15,7 +15,11 @@ fn probe_timers_follow_monotonic_clock() {
         };
         let before = started(&network);
         network.run_for(secs(100)).unwrap();
-        assert!(network.views_are_complete(), "{}", network.transcript());
+        assert!(
+            network.views_are_complete(),
+            "the views should have converged\n{}",
+            network.transcript()
+        );
         started(&network) - before
     };
     let baseline = probes(ClockChange::Drift(0));
@@ -29,7 +33,7 @@ fn probe_timers_follow_monotonic_clock() {
         let expected = baseline * percent / 100;
         assert!(
             seen.abs_diff(expected) <= 1 + baseline / 50,
-            "{change}: {seen}"
+            "{change}: expected about {expected}, got {seen}"
         );
     }
 }

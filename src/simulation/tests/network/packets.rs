@@ -83,7 +83,10 @@ fn simulated_packet_faults_occur_at_configured_rates() {
             ];
             for (count, expected) in counts.into_iter().zip(expected) {
                 let slack = if expected == 250 { 50 } else { 0 };
-                assert!(count.abs_diff(expected) <= slack, "{effect}: {counts:?}");
+                assert!(
+                    count.abs_diff(expected) <= slack,
+                    "{effect}: expected about {expected}, got {count} in {counts:?}"
+                );
             }
         }
     }
@@ -104,7 +107,11 @@ fn overlapping_faults_use_first_delay_and_compound_losses() {
     }
     let seen = outcomes(&mut network, nodes, 100, 1_000);
     let arrived: Vec<_> = seen.iter().filter_map(|one| one.arrivals[0]).collect();
-    assert!(arrived.len().abs_diff(250) < 50, "{}", arrived.len());
+    assert!(
+        arrived.len().abs_diff(250) < 50,
+        "expected about 250 packets, got {}",
+        arrived.len()
+    );
     let at = network.now() + Duration::from_millis(70);
     assert!(arrived.iter().all(|arrival| *arrival == at));
 }
@@ -135,7 +142,10 @@ fn loss_does_not_change_other_packet_latencies() {
         assert!(with.is_none() || with == without);
         spared += usize::from(with.is_some());
     }
-    assert!((500..800).contains(&spared), "{spared}");
+    assert!(
+        (500..800).contains(&spared),
+        "expected 500 to 800, got {spared}"
+    );
 }
 
 #[test]
@@ -161,7 +171,7 @@ fn held_datagrams_are_delivered_when_fault_ends() {
     let waits = network.transcript().entries().iter().filter(
         |entry| matches!(entry, TranscriptEntry::Sent(SentPacket { at, outcome: PacketOutcome::Held, .. }) if *at >= start),
     ).count();
-    assert!(waits >= 2, "{waits}");
+    assert!(waits >= 2, "expected at least two waits, got {waits}");
     network.remove_rule(hold);
     network.run_for(TEN_MS).unwrap();
     assert!(received(&network) > before);

@@ -39,7 +39,7 @@ fn check_with_wait(
             _ => {}
         }
     }
-    panic!("every check has a result");
+    panic!("the port check should produce a result");
 }
 
 fn add_rule(network: &mut Network, links: LinkSet, effect: FaultEffect) {
@@ -111,7 +111,10 @@ fn port_check_reports_open_refused_or_silent() {
         .map(|_| check(&mut network, nodes))
         .filter(|result| *result == (NoResponse, 1_000))
         .count();
-    assert!((260..340).contains(&silent), "{silent} of 400");
+    assert!(
+        (260..340).contains(&silent),
+        "about 300 of 400 checks should go unanswered, got {silent}"
+    );
 }
 
 #[test]

@@ -26,7 +26,7 @@ fn assert_retransmissions_pass(transcript: &Transcript) {
     let (longest, seed) = (delays.max().unwrap(), transcript.seed());
     assert!(
         (secs(3)..secs(8)).contains(&longest),
-        "seed {seed}: {longest:?}"
+        "seed {seed}: expected 3 to 8 s, got {longest:?}"
     );
 }
 

@@ -52,7 +52,9 @@ fn stalled_node_neither_probes_nor_declares_deaths() {
     let suspects =
         |network: &Network| network.state_seen_by(nodes[0], nodes[2]) == Some(MemberState::Suspect);
     let suspected = network.run_until(10 * SECOND, SECOND / 100, suspects);
-    suspected.unwrap().expect("suspected within 10 s");
+    suspected
+        .unwrap()
+        .expect("a suspicion should arise within 10 s");
     let before = probes_started(&network, nodes[0]);
     network.pause(nodes[0]);
     network.run_for(12 * SECOND).unwrap();

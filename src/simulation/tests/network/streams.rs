@@ -18,7 +18,9 @@ fn connect(network: &mut Network, dialer: NodeId, listener: NodeId) -> TcpEndpoi
     let id = connections.insert(dialer, link, listener, [0; 32]);
     let end = TcpEndpointId::dialer(id);
     for end in [end, end.other()] {
-        connections.open(end).expect("it was opening");
+        connections
+            .open(end)
+            .expect("the connection should be opening");
     }
     end
 }
@@ -112,11 +114,11 @@ fn tcp_loss_delays_by_retransmit_backoff() {
     assert!(
         seen.iter()
             .all(|after| expected.contains(after) || *after == 3_010),
-        "{seen:?}"
+        "unexpected delay in {seen:?}"
     );
     assert!(
         expected.iter().all(|after| seen.contains(after)),
-        "{seen:?}"
+        "expected all of {expected:?} in {seen:?}"
     );
 }
 
@@ -188,14 +190,14 @@ fn partition_times_out_only_tcp_end_awaiting_acks() {
         assert_eq!(
             open(&mut network, end),
             open_after,
-            "{name}: nobody says anything"
+            "{name}: healing should not affect an idle connection"
         );
         send(&mut network, end.other());
         network.run_for(secs(1)).unwrap();
         assert_eq!(
             open(&mut network, end),
             [false, false],
-            "{name}: and then it is reset"
+            "{name}: sending should reset the connection"
         );
     }
 }

@@ -35,7 +35,11 @@ fn formed(
     let formed = network
         .run_until(secs(60), POLL_INTERVAL, Network::views_are_complete)
         .unwrap();
-    assert!(formed.is_some(), "seed {seed}: {}", network.transcript());
+    assert!(
+        formed.is_some(),
+        "seed {seed}: the cluster should form\n{}",
+        network.transcript()
+    );
     (network, nodes)
 }
 
@@ -68,7 +72,7 @@ fn mass_join(count: u32, seed: u64) -> Duration {
     let known = network
         .run_until(secs(60), POLL_INTERVAL, Network::views_are_complete)
         .unwrap();
-    known.expect("the views converge within a minute")
+    known.expect("the views should converge within a minute")
 }
 
 /// A description paired with a function that takes the measurement and checks it against its
@@ -130,8 +134,14 @@ fn measure_mass_join() -> String {
         "100 nodes join within 1 s, all pairs known after, seven seeds",
         millis(&known),
     );
-    assert!(median <= Duration::from_millis(1_500), "{median:?}");
-    assert!(known.iter().all(|one| *one <= secs(15)), "{known:?}");
+    assert!(
+        median <= Duration::from_millis(1_500),
+        "expected a median of at most 1.5 s, got {median:?}"
+    );
+    assert!(
+        known.iter().all(|one| *one <= secs(15)),
+        "expected at most 15 s, took {known:?}"
+    );
     format!(
         "all pairs know each other after {} (median of seven seeds)",
         format_secs(median)
@@ -165,14 +175,17 @@ fn partition_heal_time(seed: u64, options: impl Fn(u32) -> MembershipOptions) ->
     assert_eq!(
         own,
         Vec::<&ObservedChange>::new(),
-        "events about members of the own side"
+        "members on the same side should keep seeing each other alive"
     );
-    let heal_time = heal_time.expect("whole within two minutes");
+    let heal_time = heal_time.expect("the partition should heal within two minutes");
     print_figure(
         &format!("halves of 100, cut for 10 min, seed {seed}, whole after"),
         millis(&[heal_time]),
     );
-    assert!(heal_time <= secs(15), "{heal_time:?}");
+    assert!(
+        heal_time <= secs(15),
+        "expected at most 15 s, took {heal_time:?}"
+    );
     heal_time
 }
 
@@ -256,7 +269,7 @@ fn detection_time(seed: u64) -> Duration {
     };
     let both = |network: &Network| sees_it(network, nodes[0]) && sees_it(network, nodes[2]);
     let detected = network.run_until(secs(30), POLL_INTERVAL, both).unwrap();
-    detected.expect("detected within 30 s")
+    detected.expect("the failure should be detected within 30 s")
 }
 
 fn measure_crash_detection() -> String {
@@ -285,7 +298,7 @@ fn restarted_node_rejoins_within_2s() {
         let back = network
             .run_until(secs(30), POLL_INTERVAL, Network::views_are_complete)
             .unwrap();
-        back.expect("back within 30 s")
+        back.expect("the node should rejoin within 30 s")
     };
     for down in [0, 2, 30] {
         let times: Vec<_> = seeds(1..=5).map(|seed| restarts(seed, down)).collect();
@@ -311,10 +324,13 @@ fn pause(seed: u64, pause: Duration) -> (Network, Duration) {
     network.run_for(secs(20)).unwrap();
     assert!(
         network.views_are_complete(),
-        "seed {seed}: {}",
+        "seed {seed}: the views should have converged\n{}",
         network.transcript()
     );
-    (network, healed.expect("healed within 30 s"))
+    (
+        network,
+        healed.expect("the views should recover within 30 s"),
+    )
 }
 
 #[test]

@@ -35,7 +35,7 @@ fn formed(count: u32, seed: u64) -> (Network, Vec<NodeId>) {
     let formed = network.run_until(secs(60), POLL_INTERVAL, Network::views_are_complete);
     assert!(
         formed.unwrap().is_some(),
-        "seed {seed}: {}",
+        "seed {seed}: the cluster should form\n{}",
         network.transcript()
     );
     (network, nodes)
@@ -52,7 +52,7 @@ fn mass_join(count: u32) -> Duration {
     let known = network
         .run_until(secs(60), POLL_INTERVAL, Network::views_are_complete)
         .unwrap()
-        .expect("the views converge within a minute");
+        .expect("the views should converge within a minute");
     let records = nodes
         .iter()
         .map(|node| network.membership(*node).unwrap().stats().records);
@@ -111,7 +111,7 @@ fn assert_long_partition_heals(count: u32) {
     let heal_time = network
         .run_until(secs(120), POLL_INTERVAL, Network::views_are_complete)
         .unwrap()
-        .expect("whole within two minutes");
+        .expect("the partition should heal within two minutes");
     print_figure(
         &format!("TLS, halves of {count}, cut for 10 min, whole after"),
         millis(&[heal_time]),
@@ -178,7 +178,7 @@ fn known_update_is_never_verified_twice() {
     let pairs = 30 * 29;
     assert!(
         (pairs / 2..=pairs).contains(&verified),
-        "{verified} of {pairs} pairs"
+        "expected 0.5 to 1 verifications for each of {pairs} pairs, got {verified}"
     );
     network.run_for(secs(120)).unwrap();
     let (since, more) = counted(&network);
@@ -186,8 +186,16 @@ fn known_update_is_never_verified_twice() {
         "TLS, 30 nodes: records verified as they join, and in the two minutes after",
         format!("{verified}, {}", since - verified),
     );
-    assert_eq!(since, verified, "with {} datagrams", more - received);
-    assert!(more - received > 30 * 120, "too few datagrams");
+    assert_eq!(
+        since,
+        verified,
+        "{} further datagrams should need no verification",
+        more - received
+    );
+    assert!(
+        more - received > 30 * 120,
+        "each node should receive over one datagram per second"
+    );
 }
 
 /// The figures assume a four-digit id and an IPv4 address.
@@ -220,7 +228,10 @@ fn datagram_fits_eight_signed_records() {
     assert_eq!(
         signed - plain,
         SIGNATURE_LEN + 16,
-        "a signature and an identity digest"
+        "signing should add only a signature and an identity digest"
     );
-    assert!(updates[1] >= 8, "{updates:?}");
+    assert!(
+        updates[1] >= 8,
+        "eight signed records should fit: {updates:?}"
+    );
 }

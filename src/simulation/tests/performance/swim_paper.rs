@@ -15,7 +15,10 @@ const MILLISECOND: Duration = Duration::from_millis(1);
 fn message_load_is_independent_of_cluster_size() {
     for members in [8, 56] {
         let load = swim::load(members, 50);
-        assert!((load - 2.0).abs() <= 0.04, "{members} members: {load}");
+        assert!(
+            (load - 2.0).abs() <= 0.04,
+            "{members} members: expected a load of about 2, got {load}"
+        );
     }
 }
 
@@ -53,7 +56,10 @@ fn detection_times_match_swim_paper() {
     );
     // Each sample has a standard deviation of 0.96. With about 150 samples, this tolerance is three
     // standard errors.
-    assert!((mean - 1.582).abs() <= 0.24, "{mean}");
+    assert!(
+        (mean - 1.582).abs() <= 0.24,
+        "expected about 1.582 periods, got {mean}"
+    );
 }
 
 #[ignore = "it takes a minute of processor time"]

@@ -121,7 +121,10 @@ fn chaos_loss_causes_retransmissions() {
 fn chaos_latency_delays_requests() {
     during_fault("link: {latency: 100ms}, for: 3s", async |_, nodes| {
         let took = round_trip(&nodes[0], "n2").await.unwrap();
-        assert!((200..=210).contains(&took.as_millis()), "{took:?}");
+        assert!(
+            (200..=210).contains(&took.as_millis()),
+            "expected 200 to 210 ms, took {took:?}"
+        );
     });
 }
 
@@ -240,12 +243,16 @@ fn requests_avoid_stalled_quic_connection() {
             while round_trip(&node, "n2").await.is_none() {}
             // The first attempt was made at 4 s. Since the QUIC dial is slow, a TCP dial is raced
             // against it.
-            assert!(network.elapsed() < secs(7), "{:?}", network.elapsed());
+            assert!(
+                network.elapsed() < secs(7),
+                "expected under 7 s, took {:?}",
+                network.elapsed()
+            );
             sleep(secs(3)).await;
             assert_eq!(
                 node.quic_fallbacks(),
                 1,
-                "the QUIC handshake has failed by now"
+                "the node should have fallen back to TCP by now"
             );
         };
         tokio::join!(biased; chaos.run(program), observe).0?;
@@ -393,7 +400,7 @@ fn chaos_draws_every_kind_and_heals() {
         "reject",
         "restart",
     ] {
-        assert!(kinds.contains(kind), "{kind} is not among {kinds:?}");
+        assert!(kinds.contains(kind), "{kind} should be among {kinds:?}");
     }
 }
 
@@ -419,7 +426,7 @@ async fn needs_two_faults(network: Testbed, replay: Option<&str>) -> TestResult 
         std::future::pending().await
     };
     tokio::select! { biased; ran = run => drop(ran?), () = observe => {} }
-    assert!(!was_paused || *starts.lock() == 1, "both have happened");
+    assert!(!was_paused || *starts.lock() == 1, "planted failure");
     Ok(())
 }
 
@@ -431,13 +438,13 @@ fn failing_seed_shrinks_to_replayable_faults() {
         .filter(|line| line.starts_with("  - {"))
         .collect();
     assert_eq!(faults.len(), 2, "{text}");
-    assert_contains(&text, &["both have happened", "\n2 of ", "pause: n2"]);
+    assert_contains(&text, &["planted failure", "\n2 of ", "pause: n2"]);
     assert!(!text.contains("2 of 2 faults"), "{text}");
 
     let (_, variable) = text.split_once("PHALANX_FAULTS='").unwrap();
     for printed in [&faults.join("\n"), variable.split('\'').next().unwrap()] {
         let again = failure_of(async |network| needs_two_faults(network, Some(printed)).await);
-        assert_contains(&again, &["both have happened", "2 of 2 faults", variable]);
+        assert_contains(&again, &["planted failure", "2 of 2 faults", variable]);
     }
     for fault in faults {
         for_each_seed([1], async |network| {
@@ -544,11 +551,11 @@ fn timer_slack_delays_only_timers_of_processes() {
                 (started, clock.elapsed())
             });
             let (started, woken) = timed.await?;
-            assert_eq!(started, began, "a woken process runs immediately");
+            assert_eq!(started, began, "a spawned process should start immediately");
             let took = u64::try_from((woken - started).as_millis())?;
             assert!(
                 (millis..=millis + 50).contains(&took),
-                "{took} ms for {millis} ms"
+                "a {millis} ms sleep should be 0 to 50 ms late, took {took} ms"
             );
         }
         Ok(())

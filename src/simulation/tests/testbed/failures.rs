@@ -28,13 +28,16 @@ type Case = (fn(&Testbed), &'static str);
 #[track_caller]
 pub(super) fn failure_of(test: impl AsyncFn(Testbed) -> TestResult) -> String {
     let failed = catch_unwind(AssertUnwindSafe(|| for_each_seed([1], test)));
-    *failed.expect_err("the test fails").downcast().unwrap()
+    *failed
+        .expect_err("the inner test should fail")
+        .downcast()
+        .unwrap()
 }
 
 #[track_caller]
 pub(super) fn assert_contains(text: &str, parts: &[&str]) {
     for part in parts {
-        assert!(text.contains(part), "{part:?} is missing in:\n{text}");
+        assert!(text.contains(part), "expected {part:?} in:\n{text}");
     }
 }
 
@@ -49,7 +52,7 @@ async fn pair(network: &Testbed) -> TestResult<[Node; 2]> {
 }
 
 fn explode() {
-    panic!("it explodes");
+    panic!("planted panic");
 }
 
 #[test]
@@ -77,7 +80,7 @@ fn panic_in_any_task_fails_seed() {
             sleep(secs(1)).await;
             Ok(())
         });
-        assert_contains(&text, &["seed 1: it explodes\n", place, file!()]);
+        assert_contains(&text, &["seed 1: planted panic\n", place, file!()]);
     }
 }
 
@@ -89,7 +92,7 @@ fn panic_in_handler_fails_seed() {
         let _ = a.messenger().request(b.local().id(), "boom", "").await;
         Ok(())
     });
-    assert_contains(&text, &["seed 1: it explodes\n"]);
+    assert_contains(&text, &["seed 1: planted panic\n"]);
 }
 
 struct ExplodesOnDrop;
@@ -126,7 +129,7 @@ fn panic_during_shutdown_fails_seed() {
             start(&network);
             Ok(())
         });
-        assert_contains(&text, &["seed 1: it explodes\n"]);
+        assert_contains(&text, &["seed 1: planted panic\n"]);
     }
 }
 
@@ -154,7 +157,7 @@ fn replaced_panic_hook_hides_no_panic() {
     in_own_process(|| {
         for_each_seed([1], async |_| Ok(()));
         replace_hook();
-        assert_contains(&failure_of(explode_in_task), &["it explodes"]);
+        assert_contains(&failure_of(explode_in_task), &["planted panic"]);
         let text = failure_of(async |network| {
             replace_hook();
             explode_in_task(network).await
@@ -199,8 +202,8 @@ fn empty_seed_range_panics() {
 fn panic_of_other_thread_is_ignored() {
     for_each_seed([1], async |_| {
         assert!(thread::spawn(explode).join().is_err());
-        let other_run = thread::spawn(|| failure_of(async |_| panic!("it explodes")));
-        assert_contains(&other_run.join().unwrap(), &["it explodes"]);
+        let other_run = thread::spawn(|| failure_of(async |_| panic!("planted panic")));
+        assert_contains(&other_run.join().unwrap(), &["planted panic"]);
         Ok(())
     });
 }

@@ -45,7 +45,7 @@ async fn cluster(network: &Testbed, count: usize) -> TestResult<Vec<Node>> {
 }
 
 async fn timed_echo(from: &Node, to: &str) -> (Result<(), MessageError>, Duration) {
-    let to = MemberId::new(to).expect("digits");
+    let to = MemberId::new(to).unwrap();
     let began = Instant::now();
     let reply = from.messenger().request(&to, "echo", "hello").await;
     (reply.map(drop), began.elapsed())
@@ -83,7 +83,10 @@ fn drain_waits_for_own_pending_joiner() {
             assert_eq!(draining.drain(secs(30)).await.unconfirmed, []);
             joiner.joined().await?;
             let is_live = joiner.live().get(draining.local().id()).is_some();
-            assert!(!is_live, "step {step}");
+            assert!(
+                !is_live,
+                "step {step}: the joiner should exclude the draining node"
+            );
             Ok(())
         });
     }
@@ -147,7 +150,10 @@ fn testbed_detection_times_match_real_processes() {
         (time_until_death(|network| network.pause(3)), 5_200),
     ] {
         let is_near = (real_ms * 8 / 10..=real_ms * 12 / 10).contains(&detected_after.as_millis());
-        assert!(is_near, "{detected_after:?} instead of {real_ms} ms");
+        assert!(
+            is_near,
+            "detection should take about {real_ms} ms, took {detected_after:?}"
+        );
     }
 }
 
@@ -168,12 +174,16 @@ fn late_closing_listener_does_not_hide_crash() {
         while let Ok(accepted) = timeout_at(closes_at, accept()).await {
             backlog.push(accepted?);
         }
-        assert!(!backlog.is_empty(), "the port is checked");
+        assert!(!backlog.is_empty(), "the port should be checked");
         drop((listener, backlog));
         for node in &nodes[..2] {
             node.wait_until(|live| live.len() == 2).await?;
         }
-        assert!(killed_at.elapsed() < secs(1), "{:?}", killed_at.elapsed());
+        assert!(
+            killed_at.elapsed() < secs(1),
+            "expected under 1 s, took {:?}",
+            killed_at.elapsed()
+        );
         Ok(())
     });
 }
@@ -213,7 +223,10 @@ fn request_survives_only_short_partition() {
                 network.remove_rule(cut);
             };
             let ((reply, took), ()) = tokio::join!(timed_echo(&nodes[0], "3"), heal);
-            assert_eq!(reply, expected, "after {took:?} in a cut of {cut_for:?}");
+            assert_eq!(
+                reply, expected,
+                "after {took:?} with a {cut_for:?} partition"
+            );
             nodes[0].wait_until(|live| live.len() == 3).await?;
             assert_eq!(timed_echo(&nodes[0], "3").await.0, Ok(()));
             Ok(())
@@ -230,7 +243,10 @@ fn testbed_applies_delay_loss_and_protocol_rules() {
         assert_eq!(timed_echo(&nodes[0], "2").await.0, Ok(()));
         let (reply, took) = timed_echo(&nodes[0], "2").await;
         assert_eq!(reply, Ok(()));
-        assert!((200..=210).contains(&took.as_millis()), "{took:?}");
+        assert!(
+            (200..=210).contains(&took.as_millis()),
+            "expected 200 to 210 ms, took {took:?}"
+        );
         network.remove_rule(slow);
 
         let lossy = network.add_rule(FaultRule::everywhere(
@@ -262,7 +278,7 @@ fn paused_simulated_task_sees_time_jump_on_resume() {
         drop(network.spawn(2, async move {
             loop {
                 sleep(Duration::from_millis(100)).await;
-                written.lock().expect("nobody panics").push(Instant::now());
+                written.lock().unwrap().push(Instant::now());
             }
         }));
         sleep(secs(1)).await;
@@ -270,7 +286,7 @@ fn paused_simulated_task_sees_time_jump_on_resume() {
         sleep(secs(7)).await;
         network.resume(2);
         sleep(secs(1)).await;
-        let ticks = ticks.lock().expect("nobody panics");
+        let ticks = ticks.lock().unwrap();
         let long: Vec<_> = ticks
             .windows(2)
             .map(|pair| pair[1] - pair[0])
@@ -278,9 +294,13 @@ fn paused_simulated_task_sees_time_jump_on_resume() {
             .collect();
         assert!(
             matches!(long[..], [pause] if pause >= secs(7) && pause < secs(8)),
-            "{long:?}"
+            "expected a single 7 s gap, got {long:?}"
         );
-        assert!((18..=22).contains(&ticks.len()), "{} ticks", ticks.len());
+        assert!(
+            (18..=22).contains(&ticks.len()),
+            "expected about 20 ticks, got {}",
+            ticks.len()
+        );
         Ok(())
     });
 }
@@ -344,15 +364,17 @@ fn testbed_failure_reports_seed_and_nondeterminism() {
                 network.node("b").start().await?;
                 if is_random {
                     let map: HashMap<u64, u64> = (0..10_000).map(|key| (key, key)).collect();
-                    let first = *map.keys().next().expect("it has keys");
+                    let first = *map.keys().next().unwrap();
                     sleep(Duration::from_millis(first)).await;
                 }
                 network.partition(&[&["a"]]);
                 Err("it went wrong".into())
             });
         });
-        let text = failed.expect_err("the test fails");
-        text.downcast_ref::<String>().expect("a text").clone()
+        let text = failed.expect_err("the inner test should fail");
+        text.downcast_ref::<String>()
+            .expect("the panic payload should be a string")
+            .clone()
     };
     let text = text_of(false);
     assert!(text.starts_with("seed 3: it went wrong\n"), "{text}");

@@ -71,7 +71,7 @@ impl Faults {
             match action {
                 FaultAction::AddRule(number, rule) => drop(rules.insert(number, (at, rule))),
                 FaultAction::RemoveRule(number) => {
-                    let (since, rule) = rules.remove(&number).expect("the rule is active");
+                    let (since, rule) = rules.remove(&number).expect("the rule should be active");
                     faults.rules.push((since..=at, rule));
                 }
                 FaultAction::Pause(nodes) => pauses.extend(nodes.iter().map(|node| (*node, at))),

@@ -47,7 +47,7 @@ const LONG_TIMEOUT: Duration = secs(8);
 /// The maximum number of operations started just before a leave.
 const LAST_OPERATIONS_MAX: usize = 8;
 /// How many messages a subject handles concurrently. Kept low so that slow messages queue up.
-const HANDLERS_MAX: NonZeroUsize = NonZeroUsize::new(4).expect("4 is not 0");
+const HANDLERS_MAX: NonZeroUsize = NonZeroUsize::new(4).unwrap();
 const JOIN_TOKEN: &str = "6f1c9a4be07d3582c4a1f9e6b83d507a";
 
 /// A member's process.
@@ -72,7 +72,7 @@ impl Program {
                 let builder = cluster.network.node(name(id));
                 member = Member::start(cluster, id, builder)
                     .await
-                    .expect("the ports are free");
+                    .expect("the member should restart");
             }
         });
         Ok(Self { terminate, main })
@@ -205,7 +205,7 @@ impl Member {
         tokio::select! {
             biased;
             next = self.do_chores(terminate) => next,
-            _ = work => unreachable!("the quorum is polled for ever"),
+            _ = work => unreachable!(),
         }
     }
 
@@ -255,7 +255,7 @@ impl Member {
     async fn replace_contact_points(&self) {
         let contacts = self.cluster.setup.draw_contacts(&mut self.random.lock());
         let replaced = self.node.set_contact_points(contacts).await;
-        replaced.expect("each has a host and a port");
+        replaced.expect("the contact points should be valid");
         self.cluster.count(Work::ContactPoints);
     }
 
@@ -268,7 +268,7 @@ impl Member {
             Ok(outcome) if outcome.is_renewed => self.cluster.count(Work::Renewal),
             // The node will present the certificate later, once members have verified it.
             Ok(_) | Err(ReloadError::NotRunning) => {}
-            Err(error) => panic!("{id} refuses a valid certificate: {error}"),
+            Err(error) => panic!("{id} should accept the renewed certificate: {error}"),
         }
     }
 

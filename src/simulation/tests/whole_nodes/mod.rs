@@ -163,12 +163,17 @@ fn name(node: NodeId) -> String {
 }
 
 fn member_id(node: NodeId) -> MemberId {
-    name(node).parse().expect("it is printable")
+    name(node).parse().unwrap()
 }
 
 /// The inverse of [`member_id`].
 fn number(id: &MemberId) -> NodeId {
-    NodeId(id.as_str()[1..].parse::<u32>().expect("a member's number") - 1)
+    NodeId(
+        id.as_str()[1..]
+            .parse::<u32>()
+            .expect("the id should end in a number")
+            - 1,
+    )
 }
 
 /// Returns about three minutes' worth of seeds for a release build on one core.
@@ -316,7 +321,7 @@ fn assert_enough_work(reports: &[Report]) {
         let per_pair = if is_frequent { 50 } else { 1 };
         assert!(
             total >= runs.len() / 2 * per_pair,
-            "too little work: {kind:?}"
+            "the workload produced too few of {kind:?}: {total}"
         );
     }
     for promise in Promise::ALL {
@@ -334,7 +339,10 @@ fn assert_enough_work(reports: &[Report]) {
             _ => true,
         };
         let is_due = reports.len() >= 100 && is_expected;
-        assert!(runs > 0 || !is_due, "{promise:?} is not checked");
+        assert!(
+            runs > 0 || !is_due,
+            "at least one run should check {promise:?}"
+        );
     }
 }
 
@@ -373,6 +381,9 @@ fn docs_list_each_promise() {
     let page = std::fs::read_to_string(page).unwrap();
     for promise in Promise::ALL {
         let name = format!("(`{promise:?}`)");
-        assert!(page.contains(&name), "{promise:?} is not documented");
+        assert!(
+            page.contains(&name),
+            "guarantees.md should list {promise:?}"
+        );
     }
 }

@@ -34,17 +34,15 @@ pub(super) const fn reply_id(id: u64) -> u64 {
 /// too short to contain one.
 pub(super) fn verify_prefix(bytes: &[u8]) -> Option<u64> {
     let id = u64::from_be_bytes(*bytes.first_chunk::<ID_LEN>()?);
-    assert!(new(id).starts_with(bytes), "a payload has wrong bytes");
+    assert!(
+        new(id).starts_with(bytes),
+        "payload {id} should arrive intact"
+    );
     Some(id)
 }
 
 /// Asserts that `bytes` is a complete payload and returns its id.
 pub(super) fn verify(bytes: &[u8]) -> u64 {
     let whole = verify_prefix(bytes).filter(|id| new(*id).len() == bytes.len());
-    whole.unwrap_or_else(|| {
-        panic!(
-            "a payload ends early without an error, after {} bytes",
-            bytes.len()
-        )
-    })
+    whole.unwrap_or_else(|| panic!("a payload was silently truncated to {} bytes", bytes.len()))
 }

@@ -112,7 +112,10 @@ impl Member {
     }
 
     async fn handle_flood(self, request: Request) {
-        let end = *request.payload().first_chunk().expect("it has the time");
+        let end = *request
+            .payload()
+            .first_chunk()
+            .expect("the payload should start with the end time");
         let end = Duration::from_millis(u64::from_be_bytes(end));
         sleep(end.saturating_sub(self.cluster.network.elapsed())).await;
     }
@@ -164,7 +167,11 @@ impl Member {
         let reply = messenger.request(&recipient, MESSAGE, payload::new(id));
         let outcome = reply.await.map(|reply| {
             let reply = payload::verify(&reply);
-            assert_eq!(reply, payload::reply_id(id), "wrong reply");
+            assert_eq!(
+                reply,
+                payload::reply_id(id),
+                "the reply should match the request"
+            );
             self.count_if_over_transport(to, Work::Reply);
         });
         self.record_outcome(to, id, outcome);
@@ -196,7 +203,7 @@ impl Member {
     async fn handle_message(self, request: Request) -> Bytes {
         let id = payload::verify(request.payload());
         let is_new = self.cluster.history.lock().handled.insert((id, self.id));
-        assert!(is_new, "message {id} is handled twice");
+        assert!(is_new, "message {id} should be handled only once");
         payload::new(payload::reply_id(id))
     }
 
@@ -219,7 +226,9 @@ impl Member {
         let now = self.cluster.network.elapsed();
         let mut history = self.cluster.history.lock();
         let message = history.messages.get_mut(&(id, to));
-        message.expect("the message was recorded").outcome = Some((now, outcome));
+        message
+            .expect("the message should have been recorded")
+            .outcome = Some((now, outcome));
     }
 }
 
@@ -239,7 +248,11 @@ impl Member {
             && self.write(&mut stream, id).await.is_some()
             && let Some(reply) = self.read(&mut stream).await
         {
-            assert_eq!(reply, payload::reply_id(id), "wrong reply on a stream");
+            assert_eq!(
+                reply,
+                payload::reply_id(id),
+                "the reply should match the request"
+            );
             self.count_if_over_transport(to, Work::CompleteStream);
         }
         let lifetime = opened_at..=self.cluster.network.elapsed();

@@ -107,7 +107,7 @@ async fn failed_request_returns_specific_error(fixture: NodeFixture) {
     assert_eq!(
         refused,
         Some(MessageError::NoHandler),
-        "no handler of streams"
+        "a request handler should not accept streams"
     );
 }
 
@@ -143,7 +143,11 @@ async fn handler_can_be_added_replaced_and_removed(fixture: NodeFixture) {
         .handle("late", async |_: Request| Ok::<_, HandlerError>("second"));
     assert_eq!(call().await.unwrap(), "second");
     drop(first);
-    assert_eq!(call().await.unwrap(), "second", "it was replaced before");
+    assert_eq!(
+        call().await.unwrap(),
+        "second",
+        "dropping the old guard should not remove the new handler"
+    );
     drop(second);
     assert_eq!(call().await, Err(MessageError::NoHandler));
 }
@@ -192,13 +196,16 @@ async fn handler_is_cancelled_when_caller_gives_up(fixture: NodeFixture) {
         let started = counters.started();
         let request = messenger.request_with_timeout(timeout, &to, "never", "x");
         let Err(MessageError::TimedOut { delivery, .. }) = request.await else {
-            panic!("the request does not time out");
+            panic!("the request should time out");
         };
         if counters.started() > started && delivery == Unknown {
             break;
         }
         timeout *= 2;
-        assert!(timeout < Duration::from_secs(60), "{delivery:?}");
+        assert!(
+            timeout < Duration::from_secs(60),
+            "the handler should start before some timeout; last delivery: {delivery:?}"
+        );
     }
     // A cancelled call stays open until the server confirms the cancellation, and no handler can
     // start after that.

@@ -29,7 +29,7 @@ impl ConnectedNodes {
     /// Connects two members, asserting that they use the fixture's transport.
     pub(super) async fn between(fixture: &NodeFixture, client: Node, server: Node) -> Self {
         let pair = Self::try_between(fixture, client, server).await;
-        pair.expect("the client fell back from QUIC to TCP")
+        pair.expect("the client should not fall back from QUIC to TCP")
     }
 
     /// Like [`Self::between`], but stops both nodes and returns `None` if they fall back from QUIC

@@ -81,7 +81,7 @@ async fn handshake_flood_disturbs_no_connection_or_probe(fixture: NodeFixture) {
     let after = links(&nodes);
     assert!(
         before.iter().all(|link| after.contains(link)),
-        "{before:?} became {after:?}"
+        "existing connections should survive, but {before:?} became {after:?}"
     );
     let failed = nodes.map(|node| AdminHandle::new(node).stats().membership.swim.probes_failed);
     assert_eq!(failed, [0, 0]);

@@ -298,7 +298,7 @@ impl GatedJob {
 async fn leave_waits_for_requests_and_streams(fixture: NodeFixture) {
     let nodes = fixture.cluster(0..2).await;
     let [leaving, other] = &nodes[..] else {
-        unreachable!("there are two");
+        unreachable!();
     };
     let work = GatedJob::new(leaving);
     let stored = Arc::new(AtomicUsize::new(0));
@@ -409,7 +409,7 @@ async fn graceful_handler_removal_waits_for_running_handlers(fixture: NodeFixtur
         let soon = Duration::from_millis(10);
         assert!(
             timeout(soon, &mut finishing).await.is_err(),
-            "it is at work"
+            "`finish` should wait for the running handler"
         );
         work.gate.add_permits(1);
         timeout(TEST_TIMEOUT, finishing).await.unwrap();

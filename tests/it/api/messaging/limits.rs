@@ -88,7 +88,11 @@ async fn stream_window_bounds_unread_bytes(fixture: NodeFixture) {
     let blocked = timeout(SHORT_TIMEOUT, local.write_bytes(Bytes::from_static(b"x"))).await;
     assert!(blocked.is_err());
     // Allow a little extra for framing.
-    assert!(received() < u64::from(WINDOW) + 1_000, "{}", received());
+    assert!(
+        received() < u64::from(WINDOW) + 1_000,
+        "the window should limit the transfer, got {} bytes",
+        received()
+    );
     local.finish().unwrap();
     assert_eq!(with_timeout(read_all(remote)).await, (LEN, Ok(())));
 }

@@ -79,8 +79,14 @@ async fn full_connection_buffers_at_most_100_mib(fixture: NodeFixture) {
     // One request per subject has been handed to the application.
     let total = written - read + (calls - subjects.len()) * MIB + REPLY_WINDOW;
     println!("{:.1} MiB", total as f64 / MIB as f64);
-    assert!(total >= 75 * MIB, "not full: {total} bytes");
-    assert!(total <= 100 * MIB, "{total} bytes");
+    assert!(
+        total >= 75 * MIB,
+        "the buffers should be full, got {total} bytes"
+    );
+    assert!(
+        total <= 100 * MIB,
+        "expected at most 100 MiB, got {total} bytes"
+    );
 }
 
 async fn write_and_count(mut stream: ByteStream, written: Arc<AtomicUsize>) {

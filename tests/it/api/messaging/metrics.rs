@@ -74,7 +74,11 @@ async fn messaging_metrics_track_calls_and_bytes(fixture: NodeFixture) {
     until(admin_addr, &calls, |value| value == 1.0).await;
     let stream = open(&one, "2", "log").await.unwrap();
     until(admin_addr, &streams, |value| value == 1.0).await;
-    assert_eq!(value(&count).await, 0.0, "the call is not over");
+    assert_eq!(
+        value(&count).await,
+        0.0,
+        "a call should not be counted until it completes"
+    );
 
     may_end.add_permits(1);
     assert_eq!(with_timeout(call).await.unwrap().unwrap(), payload);
@@ -86,7 +90,10 @@ async fn messaging_metrics_track_calls_and_bytes(fixture: NodeFixture) {
     assert!(value(&sum).await > 0.0);
     for name in [&sent, &received] {
         let bytes = value(name).await;
-        assert!((10_000.0..20_000.0).contains(&bytes), "{name} {bytes}");
+        assert!(
+            (10_000.0..20_000.0).contains(&bytes),
+            "{name} should be 10 to 20 kB, got {bytes}"
+        );
     }
 
     let nobody = one.messenger().request(&id("2"), "nobody", "").await;
@@ -105,7 +112,7 @@ async fn metric(admin_addr: SocketAddr, name: &str) -> f64 {
     let value = metrics
         .lines()
         .find_map(|line| line.strip_prefix(name)?.strip_prefix(' '))
-        .unwrap_or_else(|| panic!("no {name} in {metrics}"));
+        .unwrap_or_else(|| panic!("expected {name} in {metrics}"));
     value.parse().unwrap()
 }
 
@@ -113,5 +120,8 @@ async fn metric(admin_addr: SocketAddr, name: &str) -> f64 {
 async fn until(admin_addr: SocketAddr, name: &str, condition: impl Fn(f64) -> bool) {
     let met = async { while !condition(metric(admin_addr, name).await) {} };
     let waited = tokio::time::timeout(TIMEOUT, met).await;
-    assert!(waited.is_ok(), "{name} is not as it should be");
+    assert!(
+        waited.is_ok(),
+        "timed out waiting for {name} to reach the expected value"
+    );
 }

@@ -115,7 +115,7 @@ async fn leave_waits_for_delayed_stream(fixture: NodeFixture) {
 /// Asserts that the server doesn't finish leaving until the link is unblocked.
 async fn assert_leave_waits(pair: &ConnectedNodes, link: &mut BlockableLink) {
     let early = timeout(DELAY, pair.server.leave(Duration::from_secs(60))).await;
-    assert!(early.is_err(), "the node left with bytes in flight");
+    assert!(early.is_err(), "`leave` should wait for bytes in flight");
     link.open();
     with_timeout(pair.server.stopped()).await;
 }
@@ -157,7 +157,10 @@ async fn request_overtakes_streams_on_slow_link(fixture: NodeFixture) {
         let (reply, before) = tokio::join!(biased; request, async { received() });
         let at_handler = u64::from_be_bytes(reply.unwrap()[..].try_into().unwrap());
         let ahead = at_handler.saturating_sub(before);
-        assert!(ahead < ahead_max, "the request waited for {ahead} bytes");
+        assert!(
+            ahead < ahead_max,
+            "the request should overtake the streams, but waited behind {ahead} bytes"
+        );
     }
 }
 

@@ -81,7 +81,7 @@ async fn peer_without_quic_falls_back_to_tcp(mut fixture: NodeFixture) {
     assert_eq!(
         AdminHandle::new(&two).stats().quic_fallbacks,
         0,
-        "it never wanted any"
+        "a node without QUIC should count no fallbacks"
     );
 }
 
@@ -139,9 +139,9 @@ async fn blocked_udp_falls_back_to_tcp(fixture: NodeFixture) {
     until(has_both).await;
     for n in 1..=3 {
         assert_eq!(send_request(&one, "2", "echo", "x").await.unwrap(), "x");
-        assert!(has_both(), "message {n}");
+        assert!(has_both(), "message {n} should reuse the TCP connections");
         let fallbacks = AdminHandle::new(&one).stats().quic_fallbacks;
-        assert_eq!(fallbacks, 1, "one attempt with QUIC, one warning");
+        assert_eq!(fallbacks, 1, "QUIC should be attempted only once");
     }
 }
 

@@ -242,7 +242,10 @@ impl RandomCall {
                 CallKind::Request => {
                     let reply =
                         messenger.request_with_timeout(limit, &to, &subject, outbound.bytes());
-                    assert!(reply.await? == inbound.bytes(), "{self:?}");
+                    assert!(
+                        reply.await? == inbound.bytes(),
+                        "the reply should arrive intact: {self:?}"
+                    );
                     Ok(None)
                 }
                 CallKind::Send => {
@@ -279,13 +282,22 @@ impl RandomCall {
     /// `may_be_idle` is true if either node has a short idle timeout.
     fn check(&self, stop: ShutdownMode, may_be_idle: bool) {
         let started = self.started.load(Ordering::SeqCst);
-        assert!(started <= 1, "handled twice: {self:?}");
-        assert!(!self.has_wrong_payload.load(Ordering::SeqCst), "{self:?}");
+        assert!(
+            started <= 1,
+            "the handler should run at most once: {self:?}"
+        );
+        assert!(
+            !self.has_wrong_payload.load(Ordering::SeqCst),
+            "the payload should arrive intact: {self:?}"
+        );
         let is_affected = stop != ShutdownMode::Never && (self.from == VICTIM || self.to == VICTIM);
         let result = self.result();
         if let Some(Err(error)) = &result {
             let is_not_sent = error.delivery() == DeliveryStatus::NotSent;
-            assert!(!is_not_sent || started == 0, "the handler ran: {self:?}");
+            assert!(
+                !is_not_sent || started == 0,
+                "a call reported as unsent should not be handled: {self:?}"
+            );
         }
         let is_ok = result == Some(Ok(()));
         // On a busy machine, every new connection may hit its idle timeout before the first call
@@ -293,16 +305,25 @@ impl RandomCall {
         let closed = MessageError::closed(RefusalCode::ConnectionClosed, DeliveryStatus::NotSent);
         let has_used_all_retries = may_be_idle && result == Some(Err(closed));
         let may_fail = is_affected || self.cancel.is_some() || has_used_all_retries;
-        assert!(is_ok || may_fail, "{self:?}");
+        assert!(is_ok || may_fail, "the call should succeed: {self:?}");
         // A graceful leave completes everything that has already started.
         let must_complete = is_ok && (!is_affected || stop == ShutdownMode::Leave);
         if self.kind == CallKind::Stream {
             for direction in &self.directions {
-                assert!(direction.is_sound(), "wrong bytes or end: {self:?}");
-                assert!(!must_complete || direction.is_complete(), "{self:?}");
+                assert!(
+                    direction.is_sound(),
+                    "the stream was corrupted or ended incorrectly: {self:?}"
+                );
+                assert!(
+                    !must_complete || direction.is_complete(),
+                    "the stream should complete: {self:?}"
+                );
             }
         } else if must_complete {
-            assert!(self.is_handled.load(Ordering::SeqCst), "lost: {self:?}");
+            assert!(
+                self.is_handled.load(Ordering::SeqCst),
+                "the message should be handled: {self:?}"
+            );
         }
     }
 }

@@ -166,7 +166,10 @@ async fn idle_connection_closes_and_reopens_on_demand(fixture: NodeFixture) {
         until(|| AdminHandle::new(&one).stats().messaging.connections == 0).await;
         until(|| AdminHandle::new(&two).stats().messaging.connections == 0).await;
         let bytes = AdminHandle::new(&one).stats().messaging.bytes_out;
-        assert!(bytes > before, "what has ended still counts");
+        assert!(
+            bytes > before,
+            "the total should include closed connections"
+        );
         before = bytes;
     }
     let suspected = AdminHandle::new(&one).stats().membership.swim.probes_failed;

@@ -74,7 +74,7 @@ async fn connect_writer(fixture: &NodeFixture, round: u64) -> (ConnectedNodes, D
             return (pair, runtime);
         }
     }
-    panic!("round {round}: fell back from QUIC to TCP {ATTEMPTS} times");
+    panic!("round {round}: failed to connect over QUIC in {ATTEMPTS} attempts");
 }
 
 async fn stop_writer(fixture: &NodeFixture, round: u64) {
@@ -104,10 +104,13 @@ async fn stop_writer(fixture: &NodeFixture, round: u64) {
     for reader in readers {
         let (_, end) = with_timeout(reader).await.unwrap();
         let is_closed = matches!(end, Err(StreamError::Closed(_)));
-        assert!(is_closed, "round {round}: {end:?}");
+        assert!(is_closed, "round {round}: expected `Closed`, got {end:?}");
     }
     let (len, end) = with_timeout(finished).await.unwrap();
-    assert!(end.is_err() || len == LEN, "round {round}: {len} bytes");
+    assert!(
+        end.is_err() || len == LEN,
+        "round {round}: the stream was silently truncated to {len} bytes"
+    );
     pair.server.abort().await;
 }
 
@@ -234,7 +237,7 @@ async fn leave_skips_cancelled_stream_open(fixture: NodeFixture) {
     };
     let _keep = pair.server.messenger().handle_streams("keep", keep);
     let _unanswered = tokio::select! {
-        _ = super::fixture::open(&pair.client, "2", "keep") => panic!("the handler responded"),
+        _ = super::fixture::open(&pair.client, "2", "keep") => panic!("the open should hang"),
         stream = offered.recv() => stream,
     };
     with_timeout(pair.client.leave(HOUR)).await;

@@ -185,10 +185,13 @@ async fn stalled_stream_does_not_block_others(fixture: NodeFixture) {
     with_timeout(sender).await.unwrap();
     let reply = send_request(&one, "2", "echo", "x").await;
     assert_eq!(reply.unwrap(), "x");
-    assert!(!filler.is_finished(), "it waits for credit");
+    assert!(
+        !filler.is_finished(),
+        "the writer should be blocked by flow control"
+    );
     drop(unread);
     let written = with_timeout(filler).await.unwrap();
-    assert!(written < FILL_LEN / 8, "{written} bytes were buffered");
+    assert!(written < FILL_LEN / 8, "too much buffered: {written} bytes");
     assert_eq!(AdminHandle::new(&one).stats().messaging.connections, 1);
 }
 
@@ -230,7 +233,7 @@ async fn node_can_open_stream_to_itself(fixture: NodeFixture) {
     assert_eq!(
         AdminHandle::new(&one).stats().messaging.connections,
         0,
-        "no socket is in it"
+        "a local stream should need no connection"
     );
 }
 

@@ -35,7 +35,7 @@ fn alerts_and_panels_use_existing_metrics() {
         for used in name.find_iter(&expression) {
             assert!(
                 names.contains(&used.as_str()),
-                "{}: {expression}\n{scrape}",
+                "unknown metric {} in {expression}\n{scrape}",
                 used.as_str()
             );
             found += 1;
@@ -53,13 +53,13 @@ fn alerts_and_panels_use_existing_metrics() {
                     let pair = format!("{}=\"{value}\"", &wanted[1]);
                     assert!(
                         lines().any(|line| line.contains(&pair)),
-                        "{pair}: {expression}\n{scrape}"
+                        "unknown label {pair} in {expression}\n{scrape}"
                     );
                 }
             }
         }
     }
-    assert!(found > 50, "{found} names were found");
+    assert!(found > 50, "expected over 50 metric names, found {found}");
 }
 
 #[test]
@@ -83,7 +83,7 @@ fn every_alert_is_documented_and_tested() {
         assert_eq!(
             tests.matches(&format!("alertname: {name}\n")).count(),
             2,
-            "{name} is tested both inactive and firing"
+            "{name} should be tested both inactive and firing"
         );
     }
 }

@@ -156,11 +156,14 @@ fn assert_death_is_shown(page: &BrowserPage, brokers: &mut [BrokerProcess]) {
 fn assert_accessible(page: &BrowserPage) {
     page.emulate("dark", Viewport::PHONE);
     let widths = page.run("return [document.documentElement.scrollWidth, innerWidth]");
-    assert_eq!(widths[0], widths[1], "nothing is cut off at the side");
+    assert_eq!(
+        widths[0], widths[1],
+        "the page should not scroll horizontally"
+    );
     let heights = page.run(
         "const { scrollHeight, clientHeight } = document.getElementById('timeline'); return [scrollHeight, clientHeight]",
     );
-    assert_eq!(heights[0], heights[1], "every event is seen");
+    assert_eq!(heights[0], heights[1], "every event should be visible");
     screenshot(page, "dashboard-phone");
     let background = || page.run("return getComputedStyle(document.body).backgroundColor");
     let dark = background();
@@ -173,7 +176,7 @@ fn assert_accessible(page: &BrowserPage) {
         page.press(TAB);
         focused.push(page.focused());
         let outline = page.run("return getComputedStyle(document.activeElement).outlineStyle");
-        assert_eq!(outline, "solid", "the focus is seen: {focused:?}");
+        assert_eq!(outline, "solid", "the focus should be visible: {focused:?}");
     }
     let expected = [
         ("link", "Skip to main content"),

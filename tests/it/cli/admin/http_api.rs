@@ -45,7 +45,7 @@ fn admin_commands_inspect_and_remove_members() {
     wait_for_view(&[&brokers[0], &brokers[1]], &alive(0..2));
     let recent = brokers[1].get("/events/recent").unwrap().to_string();
     for kind in ["MemberSuspected", "MemberDied", "MemberForgotten"] {
-        assert!(recent.contains(kind), "{kind}: {recent}");
+        assert!(recent.contains(kind), "expected {kind} in: {recent}");
     }
     brokers[2] = fixture.start(2, &security[2]);
     wait_for_view(&brokers.iter().collect::<Vec<_>>(), &alive(0..3));
@@ -254,7 +254,7 @@ fn admin_server_needs_token_beyond_loopback() {
     let (code, _, err) = run(phalanx(&variables).arg("broker"));
     assert_eq!(code, Some(2), "{err}");
     for named in ["management.server.address", "management.server.token"] {
-        assert!(err.contains(named), "{named}: {err}");
+        assert!(err.contains(named), "expected {named} in: {err}");
     }
     variables.push(("MANAGEMENT_SERVER_TOKEN", TOKEN.to_owned()));
     let broker = fixture.start_with_env(0, &variables);
@@ -336,7 +336,7 @@ fn admin_server_rejects_bad_token_host_and_origin() {
     let (_, metrics) = request_with(port, "GET", "/metrics", &bearer).unwrap();
     for (reason, count) in [("foreign_host", 1), ("foreign_origin", 2), ("no_token", 5)] {
         let line = format!("phalanx_management_denied_total{{reason=\"{reason}\"}} {count}\n");
-        assert!(metrics.contains(&line), "{line}{metrics}");
+        assert!(metrics.contains(&line), "expected {line:?} in:\n{metrics}");
     }
     let (_, config) = request_with(port, "GET", "/config", &bearer).unwrap();
     assert!(
@@ -344,7 +344,7 @@ fn admin_server_rejects_bad_token_host_and_origin() {
         "{config}"
     );
     let log = broker.process.stderr();
-    assert!(!log.contains(TOKEN), "{log}");
+    assert!(!log.contains(TOKEN), "secret leaked: {log}");
 }
 
 /// Starts two brokers with a short probe interval.
@@ -467,7 +467,7 @@ fn metric_in(metrics: &str, name: &str) -> f64 {
         .filter_map(|line| line.split_once(' '))
         .find(|(metric, _)| *metric == name);
     found
-        .unwrap_or_else(|| panic!("no {name} in {metrics}"))
+        .unwrap_or_else(|| panic!("expected {name} in {metrics}"))
         .1
         .parse()
         .unwrap()
@@ -479,7 +479,10 @@ fn cli_writes_completions_and_man_pages() {
     for shell in ["bash", "zsh", "fish"] {
         let (code, out, _) = run(phalanx(&[]).args(["completions", shell]));
         assert_eq!(code, Some(0));
-        assert!(out.contains("members"), "{shell}");
+        assert!(
+            out.contains("members"),
+            "{shell} completions should include `members`"
+        );
     }
     let dir = fixture.directory().join("man");
     let (code, _, err) = run(phalanx(&[]).args(["man", "--dir"]).arg(&dir));
@@ -514,7 +517,11 @@ impl EventStreamClient {
         let (mut event, mut id, mut data) = <(String, String, String)>::default();
         loop {
             let mut line = String::new();
-            assert_ne!(self.0.read_line(&mut line).unwrap(), 0, "the stream ended");
+            assert_ne!(
+                self.0.read_line(&mut line).unwrap(),
+                0,
+                "the event stream ended unexpectedly"
+            );
             match line.trim_end().split_once(": ") {
                 Some(("event", value)) => event = value.to_owned(),
                 Some(("id", value)) => id = value.to_owned(),

@@ -211,7 +211,11 @@ fn metrics_port_serves_only_metrics_and_probes() {
         ("MANAGEMENT_SERVER_METRICS_ADDRESS", "0.0.0.0".to_owned()),
     ]);
     let mut open = fixture.start_with_env(0, &variables);
-    assert_eq!(open.wait().code(), Some(2), "open to all by accident");
+    assert_eq!(
+        open.wait().code(),
+        Some(2),
+        "exposing metrics without opting in should be a configuration error"
+    );
     let log = open.process.stderr();
     assert!(log.contains("management.server.metricsPublic"), "{log}");
 

@@ -50,7 +50,10 @@ fn assert_fails(directory: &Path, args: &str, words: &[&str]) {
         "{args}: {errors}"
     );
     for word in words {
-        assert!(errors.contains(word), "{args}: {word}: {errors}");
+        assert!(
+            errors.contains(word),
+            "{args}: expected {word:?} in: {errors}"
+        );
     }
 }
 
@@ -66,7 +69,7 @@ fn openssl(directory: &Path, args: &str) -> bool {
         .output()
         .unwrap();
     let errors = String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.success(), "openssl {args}: {errors}");
+    assert!(output.status.success(), "`openssl {args}` failed: {errors}");
     true
 }
 
@@ -178,7 +181,7 @@ fn generated_configs_pass_config_check() {
         let file = format!("{out}/{file}");
         let text = fs::read_to_string(dir.join(&file)).unwrap();
         for words in [expected, &["enabled: true", "peerIdentity.commonName: "]].concat() {
-            assert!(text.contains(words), "{words}: {text}");
+            assert!(text.contains(words), "expected {words:?} in: {text}");
         }
         let section = if file.contains("gateway") {
             "gateway"
@@ -207,7 +210,7 @@ fn generated_configs_pass_config_check() {
     ] {
         assert!(
             text.lines().any(|written| written == line),
-            "{line}: {text}"
+            "expected {line:?} in: {text}"
         );
     }
 }
@@ -335,7 +338,10 @@ zeebe.broker.network.security: {enabled: true, certificateChainPath: nodes/node0
         let stdout = String::from_utf8(output.stdout).unwrap();
         assert_eq!(output.status.code(), Some(code), "{args}: {stdout}");
         for words in [words, "key's SHA-256"] {
-            assert!(stdout.contains(words), "{args}: {words}: {stdout}");
+            assert!(
+                stdout.contains(words),
+                "{args}: expected {words:?} in: {stdout}"
+            );
         }
         assert_eq!(
             stdout.contains("\n  remedy: "),
@@ -346,7 +352,10 @@ zeebe.broker.network.security: {enabled: true, certificateChainPath: nodes/node0
         let json: Value = serde_json::from_slice(&output.stdout).unwrap();
         assert_eq!(json["verdict"]["ok"], code == 0, "{args}");
         let has_facts = json["certificates"][0]["issuer"].is_string();
-        assert!(has_facts, "{args}");
+        assert!(
+            has_facts,
+            "`{args}` should report the certificate's details"
+        );
     }
     for (args, code, words) in [
         ("inspect none.pem", 2, "file not found"),
@@ -527,7 +536,10 @@ fn failed_certs_command_writes_no_files() {
         ),
     ] {
         assert_fails(dir, args, words);
-        assert!(tree(dir) == before, "{args} left something behind");
+        assert!(
+            tree(dir) == before,
+            "`{args}` should leave the files unchanged"
+        );
     }
 }
 
@@ -544,5 +556,8 @@ fn certs_error_never_echoes_private_key() {
         .unwrap();
     let errors = String::from_utf8(output.stderr).unwrap();
     assert_eq!(output.status.code(), Some(2));
-    assert!(!errors.contains(key.lines().nth(1).unwrap()), "{errors}");
+    assert!(
+        !errors.contains(key.lines().nth(1).unwrap()),
+        "secret leaked: {errors}"
+    );
 }

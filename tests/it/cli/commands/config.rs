@@ -66,7 +66,7 @@ impl ConfigOutput {
         assert_eq!(message_count(&self.stderr), 1, "{self:?}");
         assert!(self.stderr.starts_with(start), "{start}: {self:?}");
         for word in words.split(' ') {
-            assert!(self.stderr.contains(word), "{word:?}: {self:?}");
+            assert!(self.stderr.contains(word), "expected {word:?} in {self:?}");
         }
     }
 }
@@ -234,7 +234,7 @@ fn invalid_env_var_exits_with_2() {
         let (name, _) = variable.split_once('=').unwrap();
         let start = format!("error: environment variable ZEEBE_{name}: ");
         run.expect_line(2, &start, words);
-        assert!(!run.stderr.contains("hush"), "{run:?}");
+        assert!(!run.stderr.contains("hush"), "secret leaked: {run:?}");
     }
     let run = phalanx(&["check"], &["MANAGEMENT_SERVER_PORT=tcp://10.96.0.1:80"]);
     run.expect_line(2, "error: ", "Kubernetes enableServiceLinks: false");

@@ -73,7 +73,7 @@ fn ca_certificates(pem: &str) -> String {
 
 fn files(security: &BrokerSecurity) -> &NodeCertFiles {
     let BrokerSecurity::Tls(files) = security else {
-        panic!("it has TLS");
+        panic!("the broker should have TLS enabled");
     };
     files
 }
@@ -122,7 +122,11 @@ fn connectivity_check_passes_in_healthy_cluster() {
         assert_eq!((found.len(), exit), (6, Some(0)), "{found:#?}");
         assert_eq!(failures(&found), []);
         for broker in &brokers {
-            assert_eq!(broker.states().unwrap(), alive(0..3), "no view has changed");
+            assert_eq!(
+                broker.states().unwrap(),
+                alive(0..3),
+                "the views should not change"
+            );
         }
     }
 }
@@ -221,7 +225,11 @@ fn certs_check_rejects_certificate_of_untrusted_ca() {
         "{found:#?}"
     );
     for broker in &brokers {
-        assert_eq!(broker.states().unwrap(), alive(0..3), "nothing has changed");
+        assert_eq!(
+            broker.states().unwrap(),
+            alive(0..3),
+            "the views should not change"
+        );
     }
 }
 

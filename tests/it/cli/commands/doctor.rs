@@ -39,7 +39,7 @@ fn only_failure(variables: &[(&str, String)]) -> (Value, Value, Value, Value) {
     let (found, is_good) = findings(variables);
     assert!(!is_good);
     let [one] = &found[..] else {
-        panic!("{found:#?}");
+        panic!("unexpected findings: {found:#?}");
     };
     assert_eq!(one["ok"], false);
     assert!(
@@ -90,11 +90,15 @@ fn doctor_dry_run_leaves_cluster_unchanged() {
             assert_eq!((&one["code"], &one["from"]), (&Value::Null, &"2".into()));
         }
         for broker in &cluster {
-            assert_eq!(broker.states().unwrap(), alive(0..2), "no view has changed");
+            assert_eq!(
+                broker.states().unwrap(),
+                alive(0..2),
+                "the views should not change"
+            );
             assert_eq!(broker.get("/untrusted").unwrap(), Value::Array(Vec::new()));
         }
         let again = findings(&variables);
-        assert_eq!(again, (found, true), "nothing is left over either");
+        assert_eq!(again, (found, true), "a second run should find the same");
         let third = fixture.start(2, &security[2]);
         wait_for_view(&[&cluster[0], &cluster[1], &third], &alive(0..3));
     }
@@ -222,7 +226,11 @@ fn doctor_predicts_join_refusals() {
         cluster[0].wait_for_refusals(refusal.code, u64::from(!refusal.by_us));
     }
     for broker in &cluster {
-        assert_eq!(broker.states().unwrap(), alive(0..2), "no view has changed");
+        assert_eq!(
+            broker.states().unwrap(),
+            alive(0..2),
+            "the views should not change"
+        );
     }
 }
 
@@ -276,7 +284,7 @@ fn doctor_works_while_node_is_running() {
     for security in [fixture.certificates(), vec![BrokerSecurity::Plain; 4]] {
         let cluster = pair(&fixture, &security);
         let (found, is_good) = findings(&fixture.variables(1, &security[1], &[0, 1]));
-        assert!(is_good, "it is a member: {found:#?}");
+        assert!(is_good, "a running member should pass: {found:#?}");
         for code in ["DialBackFailed", "MemberIdInUse", "NotPending"] {
             assert_eq!(
                 cluster.each_ref().map(|it| it.refusals(code)),
@@ -304,7 +312,11 @@ fn doctor_works_while_node_is_running() {
         let refused = (&"DialBackFailed".into(), &"Unreachable".into());
         assert_eq!(codes, [refused, (&Value::Null, &Value::Null)], "{found:#?}");
         for broker in &cluster {
-            assert_eq!(broker.states().unwrap(), alive(0..2), "no view has changed");
+            assert_eq!(
+                broker.states().unwrap(),
+                alive(0..2),
+                "the views should not change"
+            );
         }
 
         // If another program is using the port, report the same error as startup would.

@@ -201,9 +201,12 @@ fn help_groups_commands_and_hides_aliases() {
         help.contains("membership") && help.contains("\nRun nodes:\n"),
         "{help}"
     );
-    assert!(help.lines().all(|line| line.len() <= 80), "{help}");
+    assert!(
+        help.lines().all(|line| line.len() <= 80),
+        "lines should fit in 80 columns:\n{help}"
+    );
     for hidden in ["agent", "force-leave", "completions"] {
-        assert!(!help.contains(hidden), "{hidden}: {help}");
+        assert!(!help.contains(hidden), "{hidden} should be hidden: {help}");
     }
 }
 
@@ -212,13 +215,17 @@ fn config_check_finds_start_failures() {
     let fixture = BrokerFixture::new(2);
     let security = fixture.certificates();
     let BrokerSecurity::Tls(other) = &security[1] else {
-        panic!("it has certificates");
+        panic!("the broker should have TLS enabled");
     };
     let variables = fixture.variables(0, &security[0], &[0]);
     let broker = fixture.start_with_env(0, &variables);
     wait_for_view(&[&broker], &alive([0]));
     let (code, _, err) = run(phalanx(&variables).args(["config", "check"]));
-    assert_eq!(code, Some(0), "the ports may be in use: {err}");
+    assert_eq!(
+        code,
+        Some(0),
+        "ports in use should not fail the check: {err}"
+    );
     for (variable, value) in [
         (KEY, "missing.key"),
         (KEY, other.key.to_str().unwrap()),
@@ -283,7 +290,7 @@ fn config_check_prints_warnings_of_start() {
     ] {
         assert!(
             out.contains(words) && err.contains(words),
-            "{words}: {out}{err}"
+            "expected {words:?} on both stdout and stderr: {out}{err}"
         );
     }
 }

@@ -49,7 +49,7 @@ fn local_check_reports_join_and_leave_times() {
             assert!(!end.contains(" WARN "), "{end}");
         }
         let keys = directory.join("certificates");
-        assert!(!keys.exists(), "keys are not kept");
+        assert!(!keys.exists(), "the keys should be deleted on exit");
         std::fs::remove_dir_all(directory).unwrap();
     }
 }
@@ -72,7 +72,7 @@ fn local_applies_variables_and_reports_conflicts() {
         format!("by `local`):\n  {}\n  {}\n\n", id.0, offset.0),
         format!("not a broker setting):\n  {}\n\n", unknown.0),
     ] {
-        assert!(text.contains(&expected), "{expected}: {text}");
+        assert!(text.contains(&expected), "expected {expected:?} in: {text}");
     }
     for log in logs(&text) {
         let log = std::fs::read_to_string(log).unwrap();
@@ -130,7 +130,7 @@ fn local_cluster_reports_node_startup_failure() {
         "node1.log",
         "in use",
     ] {
-        assert!(text.contains(words), "{words}: {text}");
+        assert!(text.contains(words), "expected {words:?} in: {text}");
     }
 }
 
@@ -212,7 +212,10 @@ fn interrupted_local_check_leaves_gracefully() {
     // By now the command is either still measuring or already stopping its nodes.
     check.signal("INT");
     let code = check.wait(TIMEOUT).code();
-    assert!(matches!(code, Some(0 | 130)), "{code:?}");
+    assert!(
+        matches!(code, Some(0 | 130)),
+        "unexpected exit code {code:?}"
+    );
     for log in logs(&text) {
         let log = std::fs::read_to_string(log).unwrap();
         assert!(log.contains("left the cluster"), "{log}");

@@ -232,7 +232,7 @@ fn shipped_scenarios_are_valid_and_uniquely_named() {
         assert_eq!(earlier, None, "{}", file.display());
         assert!(
             !loaded.scenario.expect.finally.is_empty(),
-            "{}: no liveness",
+            "{} should have a `finally` expectation",
             file.display()
         );
     }

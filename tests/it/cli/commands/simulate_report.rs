@@ -20,7 +20,7 @@ fn partitioned_run() -> Network {
     let nodes = network.add_plain_nodes(5);
     let run = |network: &mut Network, secs| {
         let ran = network.run_for(Duration::from_secs(secs));
-        ran.expect("no invariant is violated");
+        ran.expect("invariants should hold");
     };
     network.start_all();
     run(&mut network, 5);
@@ -64,27 +64,43 @@ fn browser_renders_simulation_report_timeline() {
         ", 5 s to 35 s</title>",
         "0 s – 60 s",
     ] {
-        assert!(drawn.contains(expected), "{expected} is missing in {drawn}");
+        assert!(drawn.contains(expected), "expected {expected} in {drawn}");
     }
     let count = |what: &str| drawn.matches(what).count();
-    assert_eq!(count(r#"role="button">"#), 5, "a name for each lane");
-    assert_eq!(count(r#"class="dim observer""#), 20, "a row per observer");
-    assert_eq!(count(r#"class="band""#), 5, "the fault touches all lanes");
+    assert_eq!(
+        count(r#"role="button">"#),
+        5,
+        "each lane should have a label"
+    );
+    assert_eq!(
+        count(r#"class="dim observer""#),
+        20,
+        "each lane should have a row per observer"
+    );
+    assert_eq!(
+        count(r#"class="band""#),
+        5,
+        "the fault should span all lanes"
+    );
     assert_eq!(count(r#"class="curve""#), 1);
     assert_eq!(
         count(r#"<path class="dead""#),
         5,
-        "all were held dead by somebody"
+        "each lane should show a death"
     );
     assert!(
         !drawn.contains(r#"class="message"#),
-        "messages are drawn on demand"
+        "messages should be hidden by default"
     );
 
     let picture = browser.screenshot(&file, 900);
     assert!(picture.starts_with(b"\x89PNG"));
     // A blank page of this size would only be about 6 kB.
-    assert!(picture.len() > 20_000, "{} bytes", picture.len());
+    assert!(
+        picture.len() > 20_000,
+        "the screenshot looks blank at only {} bytes",
+        picture.len()
+    );
 }
 
 /// A three-node scenario that expects n3 to die even though nothing happens to it.
@@ -136,7 +152,7 @@ fn failed_run_report_shows_violated_expectation() {
         r#"<li class="violation">"#,
         "5 s – 11 s",
     ] {
-        assert!(drawn.contains(expected), "{expected} is missing in {drawn}");
+        assert!(drawn.contains(expected), "expected {expected} in {drawn}");
     }
     let closer = browser.dump(&report, "from=9&to=10&messages");
     assert!(closer.contains("9 s – 10 s"));

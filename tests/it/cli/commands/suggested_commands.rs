@@ -14,7 +14,10 @@ use crate::cli::fixture::phalanx;
 fn commands_suggested_in_messages_exist() {
     let mut commands = BTreeSet::new();
     collect(&repository().join("src"), &mut commands);
-    assert!(commands.len() > 5, "{commands:?}");
+    assert!(
+        commands.len() > 5,
+        "expected over 5 commands, found {commands:?}"
+    );
     for command in commands {
         let arguments = command.split(' ').skip(1);
         let output = phalanx(&[]).args(arguments).arg("--help").output().unwrap();

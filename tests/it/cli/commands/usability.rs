@@ -108,7 +108,7 @@ fn local_command_prints_json_lines() {
         .map(|line| serde_json::from_str(line).unwrap())
         .collect();
     let [nodes, sees, end] = &lines[..] else {
-        panic!("{out}");
+        panic!("unexpected output: {out}");
     };
     assert_eq!(nodes["nodes"].as_array().unwrap().len(), 2);
     assert!(

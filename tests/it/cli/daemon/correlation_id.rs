@@ -197,7 +197,7 @@ fn trusting(
     other: &BrokerSecurity,
 ) -> BrokerSecurity {
     let (BrokerSecurity::Tls(one), BrokerSecurity::Tls(other)) = (one, other) else {
-        panic!("both have certificates");
+        panic!("both brokers should have TLS enabled");
     };
     let trusted = fixture.directory().join("others.pem");
     std::fs::copy(&other.chain, &trusted).unwrap();
@@ -225,7 +225,7 @@ fn expect_same_correlation_id(member: &BrokerProcess, joiner: BrokerProcess, cod
     });
     for name in &found {
         let is_short = name.len() == 8 && name.chars().all(|digit| digit.is_ascii_hexdigit());
-        assert!(is_short, "{name}");
+        assert!(is_short, "malformed correlation id: {name}");
     }
     expect_listed(member, &joiner, code);
     if !HANDSHAKE_CODES.contains(&code) {
@@ -256,7 +256,8 @@ fn correlation_ids(broker: &BrokerProcess, code: &str) -> BTreeSet<String> {
 fn lines(broker: &BrokerProcess) -> Vec<Value> {
     let log = broker.process.stderr();
     let whole = log.rsplit_once('\n').map_or("", |(whole, _)| whole);
-    let object = |line| serde_json::from_str(line).unwrap_or_else(|_| panic!("no JSON: {line}"));
+    let object =
+        |line| serde_json::from_str(line).unwrap_or_else(|_| panic!("invalid JSON: {line}"));
     whole.lines().map(object).collect()
 }
 

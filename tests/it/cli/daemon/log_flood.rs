@@ -66,11 +66,14 @@ fn suppressed_log_lines_are_reported() {
 /// logged at all.
 fn assert_few_lines(broker: &BrokerProcess) {
     let kinds = kinds(broker);
-    assert!(!kinds.is_empty(), "the flood is logged");
+    assert!(!kinds.is_empty(), "the flood should be logged");
     for (kind, lines) in &kinds {
-        assert!(*lines <= LINES_MAX, "{lines} lines of {kind}");
+        assert!(
+            *lines <= LINES_MAX,
+            "{kind} should be rate-limited, got {lines} lines"
+        );
     }
-    assert!(kinds.len() <= 6, "{kinds:?}");
+    assert!(kinds.len() <= 6, "too many kinds of log line: {kinds:?}");
 }
 
 /// Starts a broker and floods it with everything that an unauthenticated peer can send.
@@ -137,7 +140,7 @@ fn flooded_broker() -> (BrokerFixture, BrokerProcess) {
     for reason in ["no_token", "foreign_host", "foreign_origin"] {
         let line =
             format!("phalanx_management_denied_total{{reason=\"{reason}\"}} {REPETITIONS}\n");
-        assert!(metrics.contains(&line), "{line}{metrics}");
+        assert!(metrics.contains(&line), "expected {line:?} in:\n{metrics}");
     }
     (fixture, broker)
 }
@@ -162,7 +165,10 @@ fn connection_flood_does_not_evict_death_event() {
     let of_kind = |kind: &str| events.iter().filter(|event| event["kind"] == kind).count();
     assert_eq!(of_kind("MemberDied"), 1);
     let refused = of_kind("Refused");
-    assert!((1..=2 * LINES_MAX).contains(&refused), "{refused}");
+    assert!(
+        (1..=2 * LINES_MAX).contains(&refused),
+        "refusals should be logged but rate-limited, got {refused} lines"
+    );
     let admin = format!("http://127.0.0.1:{}", fixture.admin_port(0));
     let output = phalanx(&[]).args(["events", "--admin", &admin]).output();
     let stdout = String::from_utf8(output.unwrap().stdout).unwrap();
@@ -225,7 +231,10 @@ fn file_descriptor_exhaustion_is_logged_once() {
     // The warning repeats once a minute.
     let warnings = warnings();
     let minutes = start.elapsed().as_secs() / 60;
-    assert!(warnings.len() as u64 <= 1 + minutes, "{warnings:#?}");
+    assert!(
+        warnings.len() as u64 <= 1 + minutes,
+        "expected at most one warning per minute: {warnings:#?}"
+    );
 }
 
 /// Connects, sends `bytes` and waits for the peer to close the connection.

@@ -174,7 +174,7 @@ fn info_lines_are_short_and_have_no_spans() {
         let has_error = |line: &str| line.contains("code=") || line.contains("error=");
         let is_routine = |line: &&str| line.contains(" INFO ") && !has_error(line);
         for line in log.lines().filter(is_routine) {
-            assert!(line.len() <= 110, "{line}");
+            assert!(line.len() <= 110, "log line too long: {line}");
         }
     }
 }

@@ -268,7 +268,10 @@ fn node_follows_address_of_its_interface() {
     let security = fixture.certificates();
     let brokers = [1, 2].map(|number| network.start_pod(&fixture, number, &security, None));
     wait_for_log(&brokers[1], "no contact point is responding");
-    assert!(!network.is_ready(2), "it advertises loopback");
+    assert!(
+        !network.is_ready(2),
+        "a node advertising loopback should not be ready"
+    );
     ip(2, "addr add 10.77.0.2/24 dev eth0\n");
     network.wait_for_second_node_at("10.77.0.2");
     ip(2, "addr flush dev eth0\n");
@@ -496,7 +499,7 @@ async fn request_across_outages() {
             Ok(reply) => reply,
             Err(_) => reply.await,
         };
-        assert_eq!(reply.map(drop), expected, "in a cut of {millis} ms");
+        assert_eq!(reply.map(drop), expected, "with a {millis} ms outage");
         testing::wait_converged(&nodes).await;
     }
 }

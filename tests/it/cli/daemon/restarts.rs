@@ -94,7 +94,7 @@ fn expect_copy_refused() -> Result<(), String> {
     let mut id = variables
         .iter_mut()
         .filter(|(name, _)| *name == "ZEEBE_BROKER_CLUSTER_NODEID");
-    id.next().expect("it is always set").1 = "2".to_owned();
+    id.next().unwrap().1 = "2".to_owned();
 
     brokers[2].process.stop();
     let stopped = now();
@@ -117,7 +117,10 @@ fn expect_copy_refused() -> Result<(), String> {
     });
     let log = copy.process.stderr();
     let Some(status) = status else {
-        assert!(pause >= PAUSE_MAX, "the copy has joined: {log}");
+        assert!(
+            pause >= PAUSE_MAX,
+            "the duplicate node should be refused: {log}"
+        );
         return Err(format!("the pause took {pause:?}"));
     };
     assert_eq!(status.code(), Some(4), "{log}");

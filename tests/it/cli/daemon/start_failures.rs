@@ -271,7 +271,7 @@ fn gateway_startup_error_names_gateway_setting() {
     // The cause, the remedy and the setting each get a line.
     let text = String::from_utf8_lossy(&output.stderr);
     let [cause, help, note] = text.lines().collect::<Vec<_>>()[..] else {
-        panic!("{text}");
+        panic!("unexpected output: {text}");
     };
     assert!(cause.ends_with("none.pem: file not found"), "{text}");
     assert!(help.starts_with("  help: check the path"), "{text}");
@@ -345,6 +345,6 @@ fn expect_error<'a>(
     assert_eq!(message_count(&text), 1, "{what}: {text}");
     assert!(text.starts_with("error: "), "{what}: {text}");
     for word in words {
-        assert!(text.contains(word), "{what}: {word} is not in: {text}");
+        assert!(text.contains(word), "{what}: expected {word:?} in: {text}");
     }
 }

@@ -20,7 +20,9 @@ fn start(fixture: &BrokerFixture, id: usize, watchdog: &str) -> (BrokerProcess, 
 
 fn next_notification(socket: &UnixDatagram) -> String {
     let mut buffer = [0; 256];
-    let len = socket.recv(&mut buffer).expect("a notification arrives");
+    let len = socket
+        .recv(&mut buffer)
+        .expect("a notification should arrive");
     String::from_utf8(buffer[..len].to_vec()).unwrap()
 }
 

@@ -222,7 +222,7 @@ fn reload_cannot_enable_tls_without_restart() {
     let (code, _, err) = reload(&fixture, &[]);
     assert_eq!(code, Some(1));
     for words in ["need a restart", "zeebe.broker.network.security.enabled"] {
-        assert!(err.contains(words), "{words}: {err}");
+        assert!(err.contains(words), "expected {words:?} in: {err}");
     }
 }
 

@@ -115,7 +115,7 @@ fn assert_no_member_lost(brokers: &[BrokerProcess]) {
         wait_for_view(&[broker], &alive(0..3));
         let log = broker.process.stderr();
         for word in ["member died", "member left"] {
-            assert!(!log.contains(word), "{word}: {log}");
+            assert!(!log.contains(word), "unexpected {word:?} in: {log}");
         }
     }
 }

@@ -82,7 +82,7 @@ fn joiner_refused_by_alert_exits_with_remedy_and_correlation_id() {
         let security = write_files(&fixture, 1, [&own.chain, &own.key, &ours.pem()]);
         let report = doctor(&fixture, &security);
         for words in [code, "FAILS the TLS handshake", "The peer refused", hint] {
-            assert!(report.contains(words), "{words}: {report}");
+            assert!(report.contains(words), "expected {words:?} in: {report}");
         }
 
         let mut joiner = fixture.start_with(1, &security, &[0]);
@@ -90,7 +90,10 @@ fn joiner_refused_by_alert_exits_with_remedy_and_correlation_id() {
         let log = joiner.process.stderr();
         let last = final_error(&log);
         for words in ["refused this node", code, hint] {
-            assert!(last.contains(words), "{words}: {log}");
+            assert!(
+                last.contains(words),
+                "the final error should contain {words:?}: {log}"
+            );
         }
         let (_, id) = last.split_once("search the peer's log for ").expect(last);
         wait_for_log_line(&contact, &[&id[..8], exact_reason]);
@@ -118,7 +121,7 @@ fn doctor_does_not_guess_clock_direction_from_an_alert() {
     let security = write_files(&fixture, 1, [&chain, &key.serialize_pem(), &ours.pem()]);
     let report = doctor(&fixture, &security);
     for words in ["CertificateExpired", "compare the clocks"] {
-        assert!(report.contains(words), "{words}: {report}");
+        assert!(report.contains(words), "expected {words:?} in: {report}");
     }
     assert!(!report.contains("the local clock is"), "{report}");
     wait_for_log_line(&contact, &["CertificateNotYetValid"]);

@@ -59,7 +59,7 @@ fn expect_refused(broker: &mut BrokerProcess) {
     let log = broker.process.stderr();
     assert_eq!(status.code(), Some(4), "{log}");
     let [cause, help, ..] = final_error(&log).lines().collect::<Vec<_>>()[..] else {
-        panic!("{log}");
+        panic!("unexpected output: {log}");
     };
     assert!(cause.starts_with("error: 127.0.0.1:"), "{log}");
     assert!(
@@ -141,7 +141,7 @@ fn retrying_joiner_logs_remedy_once() {
         mismatches
             .clone()
             .all(|line| line.contains("refused to let this node join")),
-        "one refusal is one line: {log}"
+        "each refusal should be logged only once: {log}"
     );
 }
 
@@ -186,7 +186,7 @@ fn missing_ca_is_reported_at_both_ends() {
             trusted: Some(fixture.directory().join("ca.pem")),
             ..files
         }),
-        BrokerSecurity::Plain => unreachable!("it has certificates"),
+        BrokerSecurity::Plain => unreachable!(),
     };
     for (security, by, words) in [
         (
@@ -219,7 +219,10 @@ fn missing_ca_is_reported_at_both_ends() {
         "UnknownIssuer",
         "signed by C=AU, O=Widgits, which is not among the",
     ] {
-        assert!(last.contains(words), "{words}: {log}");
+        assert!(
+            last.contains(words),
+            "the final error should contain {words:?}: {log}"
+        );
     }
     wait_until("the contact point logs it too", TIMEOUT, || {
         let log = contact.process.stderr();

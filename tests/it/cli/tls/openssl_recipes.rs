@@ -62,7 +62,7 @@ fn cluster_forms_with_cribl_openssl_recipe() {
             return;
         };
         let [leader, worker] = &recipe.nodes[..] else {
-            panic!("two nodes");
+            panic!("the recipe should produce two nodes");
         };
         let security = [leader, worker, worker].map(|files| BrokerSecurity::Tls(files.clone()));
         BrokerFixture::new(3).start_cluster(&security);

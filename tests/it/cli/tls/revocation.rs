@@ -92,7 +92,7 @@ fn revoked_certificate_stays_refused_after_restart() {
     assert_eq!(
         contents,
         format!("# none yet\n{entry}"),
-        "the last line had no end"
+        "the entry should be appended on its own line"
     );
     until_refused(&brokers);
 

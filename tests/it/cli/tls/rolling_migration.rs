@@ -114,7 +114,11 @@ fn assert_no_plaintext(capture: &PacketCapture, first: usize) {
             head => assert_eq!(head, refusal, "{:?}", stream.source),
         }
     }
-    assert!(tls_streams > 0, "{:?}", capture.streams);
+    assert!(
+        tls_streams > 0,
+        "expected a TLS stream in {:?}",
+        capture.streams
+    );
     let datagrams = capture.datagrams.iter();
     for sent in datagrams.filter(|sent| have_tls.contains(&sent.source.ip())) {
         assert!(datagram::parse(&sent.payload).unwrap().tag.is_some());

@@ -126,7 +126,7 @@ fn secrets_never_appear_in_output_or_traffic() {
     assert!(planted.len() > 7 && outputs.len() > 20);
     for (source, text) in &outputs {
         for secret in &planted {
-            assert!(!text.contains(secret.as_str()), "{source} has {secret}");
+            assert!(!text.contains(secret.as_str()), "{source} leaked {secret}");
         }
     }
     if let Some(sent) = sent {
@@ -143,7 +143,11 @@ fn assert_none_was_sent(sent: &[u8], secrets: &[Vec<u8>]) {
     assert!(!capture.datagrams.is_empty() && !capture.streams.is_empty());
     for secret in secrets {
         let is_leaked = sent.windows(secret.len()).any(|bytes| bytes == secret);
-        assert!(!is_leaked, "{} was sent", String::from_utf8_lossy(secret));
+        assert!(
+            !is_leaked,
+            "a secret was sent in the clear: {}",
+            String::from_utf8_lossy(secret)
+        );
     }
 }
 
@@ -187,7 +191,7 @@ fn config_command_outputs(id: usize, variables: &[(&str, String)]) -> Vec<(Strin
 fn files(security: BrokerSecurity) -> NodeCertFiles {
     match security {
         BrokerSecurity::Tls(files) => files,
-        BrokerSecurity::Plain => unreachable!("certificates are for TLS"),
+        BrokerSecurity::Plain => unreachable!("the broker should have TLS enabled"),
     }
 }
 
@@ -256,7 +260,7 @@ fn private_scalar(path: &Path) -> Vec<u8> {
     let der = key.secret_der();
     let before = [0x02, 0x01, 0x01, 0x04, 0x20];
     let at = der.windows(before.len()).position(|bytes| bytes == before);
-    let secret = at.expect("an EC private key") + before.len();
+    let secret = at.expect("the key should be an EC private key") + before.len();
     der[secret..secret + 32].to_vec()
 }
 

@@ -83,7 +83,7 @@ impl CertPresenter {
                 let security = TransportSecurity::Tls(trust);
                 match handshake::accept(stream, &security, TIMEOUT).await {
                     Ok(secured) => read_link_refusal(secured).await,
-                    Err(error) => Some(error.expect("the verifier has sent data").code),
+                    Err(error) => Some(error.expect("the verifier should have sent data").code),
                 }
             }
         }
@@ -128,7 +128,9 @@ pub(crate) async fn handshake(
             let verified = async {
                 let stream = listener.accept().await.unwrap().stream;
                 let accepted = handshake::accept(stream, &security, TIMEOUT).await;
-                drop_secured(accepted.map_err(|error| error.expect("the presenter has sent data")))
+                drop_secured(
+                    accepted.map_err(|error| error.expect("the presenter should have sent data")),
+                )
             };
             tokio::join!(verified, presenter.dial(addr))
         }
@@ -156,7 +158,10 @@ fn drop_secured(
 ) -> Result<(), (&'static str, RefusalCode)> {
     let error = match result {
         Ok(secured) => {
-            assert!(secured.peer.is_some(), "accepted without a verified peer");
+            assert!(
+                secured.peer.is_some(),
+                "an accepted connection should have a verified peer"
+            );
             return Ok(());
         }
         Err(error) => error,
@@ -171,7 +176,7 @@ fn drop_secured(
     let reason = match (cause, error.code) {
         (Some(cause), _) => cause.reason(),
         (None, RefusalCode::BadSignature) => "bad-signature",
-        (None, _) => panic!("not our verdict: {error:?}"),
+        (None, _) => panic!("expected a verification error, got {error:?}"),
     };
     Err((reason, error.code))
 }
@@ -192,7 +197,7 @@ async fn read_raw_refusal(mut stream: impl AsyncRead + Unpin) -> Option<RefusalC
         }
         Err(error) => Some(alert(&error)),
         Ok(0) => None,
-        Ok(_) => panic!("the verifier sent data"),
+        Ok(_) => panic!("the verifier should send no application data"),
     }
 }
 
@@ -204,15 +209,15 @@ async fn read_link_refusal(secured: SecuredStream) -> Option<RefusalCode> {
     let event = events.recv().await.unwrap().1;
     task.abort();
     match event {
-        LinkEvent::Frame(frame) => panic!("the verifier sent {}", frame.name()),
+        LinkEvent::Frame(frame) => panic!("unexpected {} frame from the verifier", frame.name()),
         LinkEvent::Closed(error) if error.code == RefusalCode::Unreachable => None,
         LinkEvent::Closed(error) => Some(error.code),
-        LinkEvent::PartialFrame => unreachable!("the peer is not authenticated"),
+        LinkEvent::PartialFrame => unreachable!("unexpected partial frame before authentication"),
     }
 }
 
 fn alert(error: &io::Error) -> RefusalCode {
-    established_code(error).unwrap_or_else(|| panic!("no alert: {error}"))
+    established_code(error).unwrap_or_else(|| panic!("expected a TLS alert, got: {error}"))
 }
 
 fn provider() -> Arc<CryptoProvider> {
@@ -243,7 +248,7 @@ impl ServerCertVerifier for AcceptAnyServerCert {
         _: &CertificateDer<'_>,
         _: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        unreachable!("only TLS 1.3 is enabled")
+        unreachable!("TLS 1.2 should be disabled")
     }
 
     fn verify_tls13_signature(

@@ -146,11 +146,11 @@ impl CertCorpus {
 
 impl CertCase {
     pub(crate) fn chain(&self) -> &str {
-        self.chain.as_deref().expect("the case has a chain")
+        self.chain.as_deref().expect("the case should set `chain`")
     }
 
     pub(crate) fn key(&self) -> &str {
-        self.key.as_deref().expect("the case has a key")
+        self.key.as_deref().expect("the case should set `key`")
     }
 
     /// Returns the verifier's identity rules.

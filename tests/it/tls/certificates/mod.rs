@@ -50,7 +50,7 @@ async fn certificate_corpus_matches_expected_results() {
     println!("{counts}");
     assert!(
         wrong.is_empty(),
-        "{} cases are wrong:\n{}",
+        "{} cases failed:\n{}",
         wrong.len(),
         wrong.join("\n")
     );
@@ -128,7 +128,9 @@ async fn run_handshake(
     // The presenting node verifies its peer too, so it has to trust the verifier's certificates.
     let mut files = own_files(corpus, case.chain(), case.key());
     let verifier_chain = corpus.join(std::slice::from_ref(
-        case.own_chain.as_ref().expect("own_chain"),
+        case.own_chain
+            .as_ref()
+            .expect("the case should set `own_chain`"),
     ));
     files.trusted_certificates = verifier_chain.as_ref().map(|file| file.path().to_owned());
     let node = corpus.load(&files).ok().map(CertPresenter::Node);
@@ -159,7 +161,9 @@ async fn run_handshake(
 
 /// Checks that `phalanx certs verify` gives the expected result for a case.
 fn check_with_cli(corpus: &CertCorpus, case: &CertCase) -> Result<(), String> {
-    let own = |file: &Option<String>| corpus.path(file.as_deref().expect("it is a handshake"));
+    let own = |file: &Option<String>| {
+        corpus.path(file.as_deref().expect("the case should name its own files"))
+    };
     let output = Command::new(env!("CARGO_BIN_EXE_phalanx"))
         .args(["certs", "verify", "--format", "json", "--chain"])
         .arg(own(&case.own_chain))
@@ -334,8 +338,12 @@ fn expect_reason(reason: Option<&str>, expected: &[&str]) -> Result<(), String> 
 fn verifier_files(corpus: &CertCorpus, case: &CertCase) -> (TlsConfig, Option<NamedTempFile>) {
     let mut options = own_files(
         corpus,
-        case.own_chain.as_deref().expect("own_chain"),
-        case.own_key.as_deref().expect("own_key"),
+        case.own_chain
+            .as_deref()
+            .expect("the case should set `own_chain`"),
+        case.own_key
+            .as_deref()
+            .expect("the case should set `own_key`"),
     );
     options.client_auth = ClientAuth::Required;
     options.peer_identity = case.identity();

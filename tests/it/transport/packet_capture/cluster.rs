@@ -85,15 +85,21 @@ pub(super) fn assert_tls(capture: &PacketCapture) {
     // connection. That makes seven connections with two directions each.
     assert!(prefixes.len() >= 14, "{:?}", capture.streams);
     for head in prefixes {
-        assert!(head.starts_with(&TLS_HANDSHAKE), "{head:x?}");
+        assert!(
+            head.starts_with(&TLS_HANDSHAKE),
+            "expected a TLS handshake, got {head:x?}"
+        );
     }
     assert!(!capture.datagrams.is_empty());
     for captured in &capture.datagrams {
         let datagram = datagram::parse(&captured.payload).unwrap();
-        assert!(datagram.tag.is_some(), "{captured:?}");
+        assert!(datagram.tag.is_some(), "untagged datagram: {captured:?}");
         assert!(["0", "1", "2"].contains(&datagram.header.sender));
         let body = GossipBody::decode(datagram.body).unwrap();
-        assert!(body.updates().all(|update| update.is_ok()), "{captured:?}");
+        assert!(
+            body.updates().all(|update| update.is_ok()),
+            "undecodable update in {captured:?}"
+        );
     }
 }
 
@@ -203,11 +209,15 @@ async fn until_members(node: &Node, count: usize) {
     let mut events = node.events();
     let satisfied = async {
         while node.members().len() < count {
-            events.next().await.expect("the node runs");
+            events.next().await.expect("the node should be running");
         }
     };
     let outcome = tokio::time::timeout(TIMEOUT, satisfied).await;
-    assert!(outcome.is_ok(), "it knows only {:#?}", node.members());
+    assert!(
+        outcome.is_ok(),
+        "timed out waiting for {count} members, got {:#?}",
+        node.members()
+    );
 }
 
 /// Waits until `node` has every member's metadata.
@@ -219,11 +229,14 @@ async fn until_metadata_propagated(node: &Node) {
     };
     let satisfied = async {
         while !node.members().iter().all(|member| is_known(member.id())) {
-            events.next().await.expect("the node runs");
+            events.next().await.expect("the node should be running");
         }
     };
     let outcome = tokio::time::timeout(TIMEOUT, satisfied).await;
-    assert!(outcome.is_ok(), "the metadata has not propagated");
+    assert!(
+        outcome.is_ok(),
+        "timed out waiting for metadata to propagate"
+    );
 }
 
 /// The payload that members send to each other.

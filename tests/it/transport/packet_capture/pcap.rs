@@ -47,10 +47,10 @@ impl PacketCapture {
         while !rest.is_empty() {
             // The lengths follow an eight-byte timestamp.
             let [captured, sent] = [8, 12].map(|at| {
-                let bytes = rest[at..at + 4].try_into().expect("four bytes");
+                let bytes = rest[at..at + 4].try_into().unwrap();
                 u32::from_ne_bytes(bytes) as usize
             });
-            assert_eq!(captured, sent, "tcpdump has cut a packet off");
+            assert_eq!(captured, sent, "tcpdump should capture whole packets");
             let (frame, later) = rest[RECORD_HEADER_LEN..].split_at(captured);
             capture.add(&IpSlice::from_slice(&frame[ETHERNET_HEADER_LEN..])?)?;
             rest = later;
@@ -59,7 +59,10 @@ impl PacketCapture {
     }
 
     fn add(&mut self, packet: &IpSlice<'_>) -> Result<(), Box<dyn Error>> {
-        assert!(!packet.is_fragmenting_payload(), "a packet has been split");
+        assert!(
+            !packet.is_fragmenting_payload(),
+            "packets should not be fragmented"
+        );
         let payload = packet.payload().payload;
         let source = |port| SocketAddr::new(packet.source_addr(), port);
         let target = |port| SocketAddr::new(packet.destination_addr(), port);

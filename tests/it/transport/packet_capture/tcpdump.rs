@@ -90,10 +90,10 @@ impl Tcpdump {
         self.process.signal("INT");
         let status = self.process.wait(TIMEOUT);
         let text = self.process.stderr();
-        assert!(status.success(), "tcpdump: {text}");
+        assert!(status.success(), "tcpdump failed: {text}");
         assert!(
             text.contains("\n0 packets dropped by kernel"),
-            "the capture is not whole: {text}"
+            "tcpdump should drop no packets: {text}"
         );
         self.process.stdout()
     }

@@ -186,7 +186,7 @@ async fn requests_waiting_for_credit_survive_heartbeat_timeout() {
     assert_eq!(
         listener.calls.len(),
         1,
-        "one subject may use half the window"
+        "one subject should get only half the window"
     );
     for _ in 0..4 {
         let (_, responder) = listener.calls.recv().await.unwrap().begin().unwrap();
@@ -343,7 +343,10 @@ async fn connection_close_fails_all_waiters() {
     let ending = async {
         let call = listener.calls.recv().await.unwrap();
         listener.channel.close_with(RefusalCode::Leaving);
-        assert!(call.begin().is_none(), "nobody waits for it");
+        assert!(
+            call.begin().is_none(),
+            "a call should not begin after its connection has closed"
+        );
         let ours = accepted.read_bytes().await;
         assert_eq!(ours, Err(StreamError::Closed(RefusalCode::Leaving)));
     };
@@ -399,7 +402,7 @@ async fn compressed_payloads_round_trip() {
         let usage = dialer.channel.usage();
         assert!(
             usage.bytes_out < 200_000 && usage.bytes_in < 200_000,
-            "{usage:?}"
+            "too much traffic: {usage:?}"
         );
     }
 }
@@ -562,5 +565,8 @@ async fn bulk_stream_barely_delays_request_on_slow_link() {
         .await;
     assert_eq!(reply, Ok(Bytes::new()));
     let waited_for = carried.load(Ordering::Relaxed) - before;
-    assert!(waited_for < 100 * 1024, "{waited_for}");
+    assert!(
+        waited_for < 100 * 1024,
+        "waited behind too many bytes: {waited_for}"
+    );
 }

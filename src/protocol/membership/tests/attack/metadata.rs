@@ -52,7 +52,10 @@ fn reply_as_relay(forge: impl FnOnce(&AttackCluster, Vec<u8>) -> Vec<MetadataDel
         .handle_frame(cluster.now, link, page)
         .unwrap();
     cluster.run();
-    assert!(cluster.replace.is_none(), "the victim asks the attacker");
+    assert!(
+        cluster.replace.is_none(),
+        "the victim should fetch the metadata from the attacker"
+    );
     assert_eq!(cluster.nodes[VICTIM].metadata(&owner), before.as_ref());
 
     cluster.advance(Duration::from_secs(2));
@@ -146,7 +149,7 @@ fn is_accepted(entries: Vec<(String, Vec<u8>)>) -> bool {
     cluster.advance(Duration::from_millis(1));
     assert!(
         cluster.accepted.contains("Metadata"),
-        "the victim asks for it"
+        "the victim should fetch the metadata"
     );
     cluster.nodes[VICTIM]
         .metadata(&cluster.id(ATTACKER))

@@ -52,7 +52,10 @@ fn byzantine_member_causes_one_burst_in_ten_intervals() {
     }
     for node in nodes.into_iter().filter(|node| !is_attacker(*node)) {
         let bursts = network.membership(node).unwrap().stats().swim.probe_bursts;
-        assert!((1..=3).contains(&bursts), "{bursts} bursts in 25 s");
+        assert!(
+            (1..=3).contains(&bursts),
+            "expected 1 to 3 bursts in 25 s, got {bursts}"
+        );
     }
 }
 
@@ -72,7 +75,10 @@ fn forged_suspicions_do_not_suppress_later_burst() {
         left.map(|node| node.stats().swim.probe_bursts).sum()
     };
     let false_alarms = bursts(&network);
-    assert!(false_alarms >= 3, "{false_alarms}");
+    assert!(
+        false_alarms >= 3,
+        "expected at least 3 false alarms, got {false_alarms}"
+    );
     for node in gone {
         network.vanish(*node);
     }

@@ -261,7 +261,7 @@ fn unsolicited_metadata_closes_connection() {
     }
     assert!(
         !result.is_empty(),
-        "nobody has a connection to the attacker"
+        "at least one victim should be connected to the attacker"
     );
     assert!(
         result
@@ -361,7 +361,10 @@ fn lossy_cluster_recovers_from_false_accusations() {
     };
     let is_back = |network: &Network| network.views_are_complete() && are_records_right(network);
     let back = network.run_until(Duration::from_secs(15), STEP, is_back);
-    assert!(back.unwrap().is_some(), "seed {SEED}");
+    assert!(
+        back.unwrap().is_some(),
+        "seed {SEED}: views and records should recover"
+    );
 }
 
 /// Builds the most convincing claim to the owner's id that the attacker's certificate allows: a
@@ -421,7 +424,7 @@ fn attacker_key_cannot_claim_member_id() {
         fixture.send_updates(&[record]);
         for victim in fixture.victims {
             assert_eq!(fixture.owner_seen_by(victim).record(), before.record());
-            assert_eq!(fixture.records(victim).other_key, 1, "{later} later");
+            assert_eq!(fixture.records(victim).other_key, 1, "later = {later}");
         }
     }
 }
@@ -495,7 +498,10 @@ fn datagram_mac_rejects_tampering_and_spoofing() {
     for at in 0..valid.len() {
         let mut altered = valid.clone();
         altered[at] ^= 1;
-        assert!(inject(&altered).is_err(), "byte {at}");
+        assert!(
+            inject(&altered).is_err(),
+            "a datagram altered at byte {at} should be rejected"
+        );
     }
     // The attacker swaps the owner's id into a datagram tagged with its own key.
     let sender_at = from_attacker.len() - TAG_LEN - parse(&from_attacker).unwrap().body.len() - 3;
@@ -545,7 +551,10 @@ fn forged_and_replayed_datagrams_change_nothing() {
         let forged = forge(&known, &to, &mut rng);
         for payload in captured.iter().chain(&forged) {
             let result = take(&mut fixture, payload);
-            assert!(result.is_err(), "round {round}: {payload:02x?}");
+            assert!(
+                result.is_err(),
+                "round {round}: {payload:02x?} should be rejected"
+            );
         }
     }
     assert_eq!(view(&fixture), before);
