@@ -33,7 +33,7 @@ pub enum MessageError {
     ///
     /// The member may have died, left or violated the protocol, or the connection may have been
     /// lost.
-    #[error("connection closed ({delivery}): {code}: {}", code.help().line())]
+    #[error("connection closed ({delivery}): {code}: {}", code.help().meaning)]
     #[non_exhaustive]
     Closed {
         /// Why the connection closed.
@@ -56,10 +56,7 @@ pub enum MessageError {
         len: usize,
     },
     /// The member has no handler registered for the subject.
-    #[error(
-        "the member has no handler for this subject; register one there and keep its \
-         `HandlerGuard` alive"
-    )]
+    #[error("the member has no handler for this subject")]
     NoHandler,
     /// This node has stopped or is shutting down.
     #[error("the node has stopped ({delivery}){}{reason}", if reason.is_empty() { "" } else { ": " })]
@@ -72,11 +69,11 @@ pub enum MessageError {
         reason: String,
     },
     /// There is no live member with this id.
-    #[error("no live member has this id; wait for it with `Node::wait_until`")]
+    #[error("no live member has this id")]
     NotAMember,
     /// The member refused the message. Also returned, with [`RefusalCode::Busy`], if this node
     /// already has too many messages queued for the member.
-    #[error("refused: {code}: {}", refusal_text(*code))]
+    #[error("refused: {code}: {}", refusal_meaning(*code))]
     #[non_exhaustive]
     Refused {
         /// Why the message was refused.
@@ -92,7 +89,7 @@ pub enum MessageError {
         max: usize,
     },
     /// The operation timed out.
-    #[error("timed out ({delivery}); use `Messenger::request_with_timeout` to allow more time")]
+    #[error("timed out ({delivery})")]
     #[non_exhaustive]
     TimedOut {
         /// Whether a handler may have received the message.
@@ -108,7 +105,7 @@ pub enum MessageError {
         max: usize,
     },
     /// The member couldn't be reached at its address.
-    #[error("the member is unreachable: {code}: {}", code.help().line())]
+    #[error("the member is unreachable: {code}: {}", code.help().meaning)]
     #[non_exhaustive]
     Unreachable {
         /// Why the connection attempt failed.
@@ -166,6 +163,28 @@ impl MessageError {
             | Self::TooLarge { .. }
             | Self::Unreachable { .. } => DeliveryStatus::NotSent,
         }
+    }
+
+    /// Returns advice on fixing the problem, or `None` if there is nothing to add to the message.
+    #[must_use]
+    pub fn remedy(&self) -> Option<String> {
+        let remedy = match self {
+            Self::NoHandler => "register a handler there and keep its `HandlerGuard` alive",
+            Self::NotAMember => "wait for it with `Node::wait_until`",
+            Self::Refused {
+                code: RefusalCode::Busy,
+            } => "retry once earlier messages have completed",
+            Self::TimedOut { .. } => "use `Messenger::request_with_timeout` to allow more time",
+            Self::Closed { code, .. } | Self::Refused { code } | Self::Unreachable { code } => {
+                &code.help().remedy_and_command()
+            }
+            Self::HandlerFailed { .. }
+            | Self::InvalidSubject { .. }
+            | Self::NodeStopped { .. }
+            | Self::ReplyTooLarge { .. }
+            | Self::TooLarge { .. } => return None,
+        };
+        Some(remedy.to_owned())
     }
 
     /// Converts a failure reported by the peer.
@@ -245,16 +264,14 @@ impl MessageError {
     }
 }
 
-/// Explains a refusal and suggests a remedy.
-fn refusal_text(code: RefusalCode) -> String {
+const fn refusal_meaning(code: RefusalCode) -> &'static str {
     match code {
         // The standard help for this code is about joins, which the node retries automatically.
         RefusalCode::Busy => {
-            "too many messages or connections are pending for this member, so the \
-            message was not sent; retry once earlier messages have completed"
-                .to_owned()
+            "too many messages or connections are pending for this member, so the message was not \
+             sent"
         }
-        code => code.help().line(),
+        code => code.help().meaning,
     }
 }
 
@@ -263,7 +280,7 @@ fn refusal_text(code: RefusalCode) -> String {
 #[non_exhaustive]
 pub enum StreamError {
     /// The connection closed before the stream was complete.
-    #[error("connection closed: {}: {}", .0, .0.help().line())]
+    #[error("connection closed: {}: {}", .0, .0.help().meaning)]
     Closed(RefusalCode),
     /// The stream has already been finished, reset or stopped locally.
     #[error("the stream is already finished")]
@@ -276,7 +293,18 @@ pub enum StreamError {
     Stopped(u32),
 }
 
-phalanx_common::debug_as_text! { MessageError; StreamError; }
+impl StreamError {
+    /// Returns advice on fixing the problem, or `None` if there is nothing to add to the message.
+    #[must_use]
+    pub fn remedy(&self) -> Option<String> {
+        match self {
+            Self::Closed(code) => Some(code.help().remedy_and_command()),
+            Self::Finished | Self::Reset(_) | Self::Stopped(_) => None,
+        }
+    }
+}
+
+phalanx_common::debug_as_text! { MessageError, remedy; StreamError, remedy; }
 
 /// A protocol violation by the peer, which closes the connection with
 /// [`RefusalCode::ProtocolViolation`].

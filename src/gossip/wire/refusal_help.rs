@@ -25,12 +25,6 @@ impl RefusalHelp {
             None => self.remedy.to_owned(),
         }
     }
-
-    /// Formats the cause, remedy and command on a single line.
-    #[must_use]
-    pub fn line(self) -> String {
-        format!("{}; {}", self.meaning, self.remedy_and_command())
-    }
 }
 
 impl RefusalCode {

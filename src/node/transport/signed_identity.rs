@@ -4,7 +4,7 @@
 use rustls::pki_types::CertificateDer;
 
 use super::tls::certificate_code;
-use phalanx_common::Timestamp;
+use phalanx_common::{Timestamp, WithRemedy};
 use phalanx_gossip::member::MemberId;
 use phalanx_gossip::wire::frame::PeerCheckFailure;
 use phalanx_gossip::wire::hello::{IdentityClaims, SignedIdentity, advertised_host};
@@ -106,5 +106,5 @@ fn to_der_chain(chain: &[Vec<u8>]) -> Vec<CertificateDer<'_>> {
 }
 
 fn to_failure(error: &VerifyError) -> PeerCheckFailure {
-    PeerCheckFailure::new(certificate_code(error), error.to_string())
+    PeerCheckFailure::new(certificate_code(error), WithRemedy(error).to_string())
 }

@@ -108,15 +108,18 @@ impl IssueError {
     /// Returns advice on fixing the problem, or `None` if there is nothing to add to the message.
     #[must_use]
     pub fn remedy(&self) -> Option<String> {
+        let another_ca = "use another CA, or create one with `phalanx certs ca new-ca`";
         let remedy = match self {
             Self::BadRequest { .. } => "create a new request",
             Self::Exists { .. } => "move it or use another directory",
             Self::IdentityMismatch { option, asked, .. } => {
                 &format!("correct the id, or confirm the name with {option} '{asked}'")
             }
-            Self::NotCa { .. } | Self::Refused { .. } => {
-                "use another CA, or create one with `phalanx certs ca new-ca`"
-            }
+            Self::NotCa { .. } => another_ca,
+            Self::Refused { cause, .. } => match cause.remedy() {
+                Some(remedy) => &format!("{remedy}; alternatively, {another_ca}"),
+                None => another_ca,
+            },
             Self::Write { .. } => "choose a directory that this user can write to",
             Self::Load(error) => return error.remedy(),
             Self::Generate(_) | Self::Name { .. } => return None,

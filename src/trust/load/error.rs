@@ -228,6 +228,9 @@ impl CertLoadError {
     /// Returns advice on fixing the problem.
     #[must_use]
     pub fn remedy(&self) -> Option<String> {
+        if let CertLoadErrorKind::Unusable(cause) = &self.kind {
+            return own_certificate_remedy(cause);
+        }
         if !matches!(
             self.kind,
             CertLoadErrorKind::UnsupportedEncryption { .. }
@@ -363,13 +366,13 @@ impl CertLoadErrorKind {
             Self::UnsupportedKey { .. } => {
                 "use an RSA (2048 to 8192 bits), P-256, P-384, P-521 or Ed25519 key"
             }
-            Self::Unusable(cause) => return own_certificate_remedy(cause),
             Self::BadPem(_)
             | Self::BadRule { .. }
             | Self::MissingFeature { .. }
             | Self::UnreadableFile(_)
             | Self::UnsupportedEncryption { .. }
             | Self::UnsupportedKeyStore { .. }
+            | Self::Unusable(_)
             | Self::WrongPassphrase => return None,
         })
     }
@@ -384,14 +387,13 @@ const fn refusing_peers(cause: &VerifyError) -> &'static str {
     }
 }
 
-/// Returns the remedy for a problem with the node's own certificate, unless the message already
-/// includes one.
-pub(crate) const fn own_certificate_remedy(cause: &VerifyError) -> Option<&'static str> {
-    Some(match cause {
-        VerifyError::Unsupported { .. } => {
-            "if all nodes share this certificate, you can add it to trustedCertificatesPath \
-             instead"
-        }
+/// Returns the remedy for a problem with the node's own certificate.
+pub(crate) fn own_certificate_remedy(cause: &VerifyError) -> Option<String> {
+    let remedy = match cause {
+        VerifyError::Unsupported { workaround, .. } => &format!(
+            "{workaround}; if all nodes share this certificate, you can add it to \
+             trustedCertificatesPath instead"
+        ),
         VerifyError::Expired { .. } => "renew the certificate, or correct the clock if it is wrong",
         VerifyError::HostMismatch { .. } => {
             "set advertisedHost to a name in the certificate, or issue a new certificate"
@@ -407,17 +409,16 @@ pub(crate) const fn own_certificate_remedy(cause: &VerifyError) -> Option<&'stat
             "correct the clock, or wait until the certificate is valid"
         }
         VerifyError::NotForHandshake { .. } => "reissue it with the digitalSignature key usage",
-        VerifyError::Revoked { .. } | VerifyError::WeakKey { .. } => {
-            "issue a certificate with a new key"
-        }
+        VerifyError::Revoked { .. } => "issue a certificate with a new key",
         VerifyError::WrongUsage { .. } => {
             "every node is both client and server, so reissue it with serverAuth and clientAuth"
         }
-        VerifyError::UnknownCriticalExtension { .. }
-        | VerifyError::UnknownIssuer { .. }
-        | VerifyError::WeakSignature { .. } => return None,
-        _ => "reissue the certificate to fix this",
-    })
+        VerifyError::UnknownIssuer { .. } => return None,
+        _ => cause
+            .remedy()
+            .unwrap_or("reissue the certificate to fix this"),
+    };
+    Some(remedy.to_owned())
 }
 
 /// Completes a key mismatch message by naming the certificate that the key does match.

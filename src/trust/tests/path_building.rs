@@ -121,7 +121,8 @@ fn unsupported_critical_extension_is_rejected_with_remedy() {
                 None => drop(assert_accepted(&pki.verifier(), &[&leaf, &int])),
                 Some(remedy) => {
                     let reason = "unknown-critical-extension";
-                    let text = assert_refused(&pki.verifier(), &[&leaf, &int], reason).to_string();
+                    let error = assert_refused(&pki.verifier(), &[&leaf, &int], reason);
+                    let text = format!("{error}; {}", error.remedy().unwrap());
                     assert!(text.contains(remedy), "{text}");
                 }
             }

@@ -11,12 +11,17 @@ fn assert_unsupported(root: &CertBuilder, leaf: &CertBuilder, cause: &str) {
     let (root, leaf) = (root.self_signed(&root_key), leaf.sign(&key, &root_key));
     let own = CertBuilder::v3("own", "own").self_signed(&key);
     let verifier = node(&[&own, &root], &key);
-    let refusal = assert_refused(&verifier, &[&leaf], "unsupported").to_string();
+    let error = assert_refused(&verifier, &[&leaf], "unsupported");
+    let (refusal, remedy) = (error.to_string(), error.remedy().unwrap());
     assert!(refusal.contains(cause), "{refusal}");
 
     let file = chain_file(&[&leaf, &root]);
     let at_startup = load(&file, &key.pem()).unwrap_err();
     assert!(at_startup.to_string().contains(&refusal), "{at_startup}");
+    assert!(
+        at_startup.remedy().unwrap().contains(remedy),
+        "{at_startup:?}"
+    );
     let as_candidate = verifier.candidate(file.as_bytes(), NOW).unwrap_err();
     assert_eq!(as_candidate.reason(), "unsupported");
 }

@@ -4,7 +4,7 @@
 //! often comes from the wrong one. To find the culprit, we follow the signatures up from the leaf
 //! and report the first problem along the way.
 
-use super::error::{NotCaReason, VerifyError, unsupported};
+use super::error::{Feature, NotCaReason, VerifyError, unsupported};
 use super::exceptions;
 use super::path::{INTERMEDIATES_MAX, PathVerifier, check_dates};
 use super::truststore::check_v3_ca;
@@ -138,7 +138,7 @@ fn missing_issuer(
     let renamed = (anchors.iter().map(|anchor| anchor.certificate()))
         .filter(|ca| ca.subject() != child.issuer() && ca.subject().looks_like(child.issuer()));
     if (renamed.take(CANDIDATES_MAX)).any(|ca| signature::verify_issued(child, ca).is_ok()) {
-        return unsupported(child, unsupported::REENCODED_ISSUER);
+        return unsupported(child, Feature::REENCODED_ISSUER);
     }
     VerifyError::UnknownIssuer {
         subject: match above {
@@ -156,15 +156,15 @@ fn check_forms(
     path: &[&ParsedCertificate],
 ) -> Result<(), VerifyError> {
     if exceptions::needs_listed_issuer(verifier.leaf) {
-        return Err(unsupported(verifier.leaf, unsupported::IRREGULAR_LEAF));
+        return Err(unsupported(verifier.leaf, Feature::IRREGULAR_LEAF));
     }
     for certificate in &path[..path.len() - 1] {
         let extensions = certificate.extensions();
         if extensions.has_critical_policies {
-            return Err(unsupported(certificate, unsupported::CRITICAL_POLICIES));
+            return Err(unsupported(certificate, Feature::CRITICAL_POLICIES));
         }
         if (extensions.extended_key_usage).is_some_and(|usage| !usage.names(verifier.role)) {
-            return Err(unsupported(certificate, unsupported::ANY_USAGE));
+            return Err(unsupported(certificate, Feature::ANY_USAGE));
         }
     }
     Ok(())
@@ -180,7 +180,7 @@ fn check_name_constraints(
     for (index, ca) in path.iter().enumerate() {
         let mut below = path[..index].iter().map(|it| it.extensions());
         if below.any(|below| ca.extensions().has_unsupported_constraint_on(below)) {
-            return Err(unsupported(ca, unsupported::NAME_CONSTRAINTS));
+            return Err(unsupported(ca, Feature::NAME_CONSTRAINTS));
         }
     }
     let constrained: Vec<_> = path[1..]

@@ -1,7 +1,5 @@
 //! Errors from verifying a peer, each with a stable name and a detailed log message.
 
-use std::fmt;
-
 use thiserror::Error;
 
 use crate::x509::certificate::{CertificateError, ParsedCertificate};
@@ -154,10 +152,7 @@ pub enum VerifyError {
         count_max: usize,
     },
     /// The peer's path depends on too many CAs that this node doesn't list.
-    #[error(
-        "{subject} came with more than {count_max} unlisted intermediates. Add its issuing CA to \
-         every node's chain file"
-    )]
+    #[error("{subject} came with more than {count_max} unlisted intermediates")]
     TooManyIntermediates {
         /// The peer certificate's subject.
         subject: String,
@@ -165,7 +160,7 @@ pub enum VerifyError {
         count_max: usize,
     },
     /// A certificate contains an unknown critical extension.
-    #[error("{subject} has the unsupported critical extension {}", ExtensionHelp(.oid))]
+    #[error("{subject} has the unsupported critical extension {}", extension_name(.oid))]
     UnknownCriticalExtension {
         /// The certificate's subject.
         subject: String,
@@ -190,14 +185,13 @@ pub enum VerifyError {
     Unsupported {
         /// The certificate's subject.
         subject: String,
-        /// A description of the feature and a workaround.
+        /// A description of the feature.
         problem: &'static str,
+        /// How to do without it.
+        workaround: &'static str,
     },
     /// The peer's key is too weak or can't sign TLS 1.3 handshakes.
-    #[error(
-        "the key in {subject} cannot sign handshakes ({key}). Use an RSA (2048 to 8192 bits), \
-         P-256, P-384, P-521 or Ed25519 key"
-    )]
+    #[error("the key in {subject} cannot sign handshakes ({key})")]
     WeakKey {
         /// The certificate's subject.
         subject: String,
@@ -205,11 +199,7 @@ pub enum VerifyError {
         key: String,
     },
     /// A certificate was signed with a weak or unsupported algorithm or key.
-    #[error(
-        "the signature on {subject} is weak or unsupported ({algorithm}). Reissue it with SHA-256 \
-         and a key of at least 2048 bits (RSA) or 256 bits (EC); for RSASSA-PSS, the salt must be \
-         as long as the hash"
-    )]
+    #[error("the signature on {subject} is weak or unsupported ({algorithm})")]
     WeakSignature {
         /// The certificate's subject.
         subject: String,
@@ -226,7 +216,7 @@ pub enum VerifyError {
     },
 }
 
-phalanx_common::debug_as_text! { VerifyError; }
+phalanx_common::debug_as_text! { VerifyError, remedy; }
 
 impl VerifyError {
     /// Returns a stable name for the cause, for use in logs, metrics, refusals and tests.
@@ -256,62 +246,108 @@ impl VerifyError {
             Self::WrongUsage { .. } => "wrong-usage",
         }
     }
+
+    /// Returns advice on replacing a certificate that nodes can't process.
+    ///
+    /// Other errors return `None`, since their remedy depends on which node is misconfigured.
+    #[must_use]
+    pub fn remedy(&self) -> Option<&'static str> {
+        Some(match self {
+            Self::TooManyIntermediates { .. } => "add its issuing CA to every node's chain file",
+            Self::UnknownCriticalExtension { oid, .. } => match known_extension(oid) {
+                Some(extension) => extension.workaround,
+                None => "reissue the certificate without the extension, or mark it non-critical",
+            },
+            Self::Unsupported { workaround, .. } => workaround,
+            Self::WeakKey { .. } => {
+                "issue a certificate with a new RSA (2048 to 8192 bits), P-256, P-384, P-521 or \
+                 Ed25519 key"
+            }
+            Self::WeakSignature { .. } => {
+                "reissue it with SHA-256 and a key of at least 2048 bits (RSA) or 256 bits (EC); \
+                 for RSASSA-PSS, the salt must be as long as the hash"
+            }
+            _ => return None,
+        })
+    }
 }
 
-pub(super) fn unsupported(certificate: &ParsedCertificate, problem: &'static str) -> VerifyError {
-    let subject = certificate.subject().to_string();
-    VerifyError::Unsupported { subject, problem }
+/// An X.509 feature that nodes don't support.
+#[derive(Clone, Copy)]
+pub(super) struct Feature {
+    description: &'static str,
+    workaround: &'static str,
 }
 
-/// Messages for [`VerifyError::Unsupported`].
-pub(super) mod unsupported {
-    pub(crate) const ANY_USAGE: &str = "relies on anyExtendedKeyUsage, which is not supported. \
-        Reissue it with serverAuth and clientAuth";
-    pub(crate) const CONSTRAINED_COMMON_NAME: &str = "matches peerIdentity only by its common \
-        name, which its CA's name constraints don't cover. Use a peerIdentity.dns rule, or reissue \
-        it with the common name as a DNS name in its subjectAltName";
-    pub(crate) const CRITICAL_POLICIES: &str = "has a critical policy extension, which is only \
-        supported in listed certificates. Reissue it with the extension marked non-critical or, if \
-        it is a CA, add it to every node's chain file";
-    pub(crate) const IRREGULAR_LEAF: &str = "is a version 1 or CA:TRUE certificate, so it must be \
-        signed directly by a listed CA without name constraints. Reissue it as version 3 with \
-        CA:FALSE";
-    pub(crate) const NAME_CONSTRAINTS: &str = "constrains directory names, URIs, email addresses \
-        or UPNs, but only DNS and IP name constraints are supported. Leave such names out of the \
-        subjectAltName or, failing that, issue node certificates from an unconstrained subordinate \
-        CA and add it to every node's chain file";
-    pub(crate) const REENCODED_ISSUER: &str = "was signed with a listed CA's key, but encodes the \
-        CA's name differently (string type, case or spacing). Also list the CA certificate it was \
-        issued under, or reissue it";
+pub(super) fn unsupported(certificate: &ParsedCertificate, feature: Feature) -> VerifyError {
+    VerifyError::Unsupported {
+        subject: certificate.subject().to_string(),
+        problem: feature.description,
+        workaround: feature.workaround,
+    }
 }
 
-/// Formats a critical extension's OID along with a remedy.
-struct ExtensionHelp<'a>(&'a str);
+impl Feature {
+    pub(super) const ANY_USAGE: Self = Self {
+        description: "relies on anyExtendedKeyUsage, which is not supported",
+        workaround: "reissue it with serverAuth and clientAuth",
+    };
+    pub(super) const CONSTRAINED_COMMON_NAME: Self = Self {
+        description: "matches peerIdentity only by its common name, which its CA's name \
+            constraints don't cover",
+        workaround: "use a peerIdentity.dns rule, or reissue it with the common name as a DNS name \
+            in its subjectAltName",
+    };
+    pub(super) const CRITICAL_POLICIES: Self = Self {
+        description: "has a critical policy extension, which is only supported in listed \
+            certificates",
+        workaround: "reissue it with the extension marked non-critical or, if it is a CA, add it \
+            to every node's chain file",
+    };
+    pub(super) const IRREGULAR_LEAF: Self = Self {
+        description: "is a version 1 or CA:TRUE certificate, so it must be signed directly by a \
+            listed CA without name constraints",
+        workaround: "reissue it as version 3 with CA:FALSE",
+    };
+    pub(super) const NAME_CONSTRAINTS: Self = Self {
+        description: "constrains directory names, URIs, email addresses or UPNs, but only DNS and \
+            IP name constraints are supported",
+        workaround: "leave such names out of the subjectAltName or, failing that, issue node \
+            certificates from an unconstrained subordinate CA and add it to every node's chain \
+            file",
+    };
+    pub(super) const REENCODED_ISSUER: Self = Self {
+        description: "was signed with a listed CA's key, but encodes the CA's name differently \
+            (string type, case or spacing)",
+        workaround: "also list the CA certificate it was issued under, or reissue it",
+    };
+}
 
-impl fmt::Display for ExtensionHelp<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (name, remedy) = match self.0 {
-            "2.5.29.36" => (
-                "policyConstraints",
-                "nodes cannot enforce policies. Add a subordinate CA to every node's chain file, \
-                 or reissue the certificate without the extension",
-            ),
-            "1.3.6.1.4.1.311.21.10" => (
-                "Microsoft application policies",
-                "reissue it from a template that does not mark them critical, since they only \
-                 duplicate the extended key usage",
-            ),
-            "1.3.6.1.4.1.11129.2.4.3" => (
-                "CT poison",
-                "this is a precertificate. Use the final certificate from the CA instead",
-            ),
-            _ => (
-                "",
-                "reissue the certificate without the extension, or mark it non-critical",
-            ),
-        };
-        let space = if name.is_empty() { "" } else { " " };
-        write!(f, "{name}{space}{}; {remedy}", self.0)
+/// Looks up an unsupported extension that CAs commonly mark as critical.
+fn known_extension(oid: &str) -> Option<Feature> {
+    Some(match oid {
+        "2.5.29.36" => Feature {
+            description: "policyConstraints",
+            workaround: "since nodes cannot enforce policies, add a subordinate CA to every node's \
+                chain file, or reissue the certificate without the extension",
+        },
+        "1.3.6.1.4.1.311.21.10" => Feature {
+            description: "Microsoft application policies",
+            workaround: "reissue it from a template that does not mark them critical, since they \
+                only duplicate the extended key usage",
+        },
+        "1.3.6.1.4.1.11129.2.4.3" => Feature {
+            description: "CT poison",
+            workaround: "replace this precertificate with the final certificate from the CA",
+        },
+        _ => return None,
+    })
+}
+
+fn extension_name(oid: &str) -> String {
+    match known_extension(oid) {
+        Some(extension) => format!("{} {oid}", extension.description),
+        None => oid.to_owned(),
     }
 }
 

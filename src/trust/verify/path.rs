@@ -11,7 +11,7 @@ use rustls::pki_types::{CertificateDer, UnixTime};
 use webpki::{EndEntityCert, KeyUsage, VerifiedPath, anchor_from_trusted_cert};
 
 use super::anchor_origin::AnchorOrigin;
-use super::error::{VerifyError, unsupported};
+use super::error::{Feature, VerifyError, unsupported};
 use super::identity::PeerClaims;
 use super::truststore::{TrustedCertificate, Truststore, check_v3_ca};
 use super::verified_peer::VerifiedPeer;
@@ -298,7 +298,7 @@ impl PathVerifier<'_> {
             let rules = self.truststore.identity();
             if rules.needs_common_name(&names, self.claims) || self.check_identity(&names).is_err()
             {
-                return Err(unsupported(self.leaf, unsupported::CONSTRAINED_COMMON_NAME));
+                return Err(unsupported(self.leaf, Feature::CONSTRAINED_COMMON_NAME));
             }
         }
         self.authorize(names, intermediates, anchor)

@@ -219,14 +219,14 @@ impl CertVerdict {
 
     fn refused(error: &VerifyError) -> Self {
         let code = certificate_code(error);
+        // The catch-all code's remedy is to look up the cause, which `detail` already gives.
+        let general = (code != RefusalCode::CertificateRejected).then(|| code.help().remedy);
         Self {
             ok: false,
             code: Some(code),
             reason: Some(error.reason()),
             detail: error.to_string(),
-            // The catch-all code's remedy is to look up the cause, which `detail` already gives.
-            remedy: (code != RefusalCode::CertificateRejected)
-                .then(|| code.help().remedy.to_owned()),
+            remedy: error.remedy().or(general).map(str::to_owned),
         }
     }
 }

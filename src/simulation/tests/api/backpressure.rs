@@ -50,7 +50,10 @@ fn failed_broadcasts_are_counted_and_logged() {
         let mut outcomes = messenger.broadcast([id(2)], "news", "x");
         let error = outcomes.next().await.ok_or("no outcome")?.1.unwrap_err();
         assert!(
-            error.to_string().contains("retry once earlier messages"),
+            error
+                .remedy()
+                .unwrap()
+                .contains("retry once earlier messages"),
             "{error}"
         );
         sleep(secs(1)).await;
