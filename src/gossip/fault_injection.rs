@@ -8,7 +8,7 @@
 /// A deliberate bug to enable in the state machine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FaultSwitch {
-    /// Apply updates even if their datagram was rejected.
+    /// Apply updates even if their datagram or frame was rejected.
     RejectedUpdatesApplied,
     /// Refute accusations without incrementing the incarnation.
     IncarnationNotRaised,
