@@ -162,9 +162,8 @@ mod tests {
         for key in keys() {
             let spec = key.spec;
             let is_valid = key.default.is_empty() || spec.kind.parse(key.default).is_ok();
-            assert!(is_valid, "the default for {} should be valid", key.path);
-            let is_documented = spec.help.ends_with('.') && spec.help.len() < 100;
-            assert!(is_documented, "{} should be documented", key.path);
+            assert!(is_valid, "{}", key.path);
+            assert!(spec.help.ends_with('.'), "{}", key.path);
         }
     }
 

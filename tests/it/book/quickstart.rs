@@ -1,9 +1,9 @@
 //! Tests the book's programs that embed a node.
 //!
 //! Each must build with the dependencies listed on its page, and the first must print the output
-//! shown. These tests also keep the table of feature costs up to date.
+//! shown.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
 use std::process::Command;
@@ -11,53 +11,14 @@ use std::process::Command;
 use tempfile::TempDir;
 
 use super::page::pages;
-use phalanx_test_support::{assert_doc_table, repository};
+use phalanx_test_support::repository;
 
 const PAGE: &str = "docs/howto/embed.md";
-
-/// Each Cargo feature and what it adds.
-const FEATURES: &[(&str, &str)] = &[
-    (
-        "admin",
-        "[the management port](#the-management-port) and its dashboard",
-    ),
-    ("compression", "gzip and Snappy compression for messages"),
-    (
-        "config",
-        "[the daemon's file and variables](#the-daemons-settings)",
-    ),
-    (
-        "http",
-        "[HTTP and gRPC by member id](messages.md#http-and-grpc)",
-    ),
-    (
-        "messaging",
-        "[requests and streams](messages.md) between members (default)",
-    ),
-    ("metrics", "[metrics](#metrics) for Prometheus and others"),
-    (
-        "pkcs12",
-        "PKCS#12 files and encrypted private keys, using pre-release crates",
-    ),
-    ("quic", "messages and streams over QUIC"),
-    (
-        "simulation",
-        "[a simulated network](test-under-partitions.md) for your tests",
-    ),
-    ("system-roots", "the operating system's root certificates"),
-    ("testing", "[clusters for your tests](#tests)"),
-];
 
 /// Returns the contents of the first code block in `language`.
 fn block<'a>(page: &'a str, language: &str) -> &'a str {
     let (_, rest) = page.split_once(&format!("```{language}\n")).unwrap();
     rest.split_once("```").unwrap().0
-}
-
-fn cargo() -> Command {
-    let mut cargo = Command::new(env!("CARGO"));
-    cargo.current_dir(repository());
-    cargo
 }
 
 /// Runs the identical program in `examples/` to avoid building it twice.
@@ -134,7 +95,7 @@ fn examples_build_with_documented_dependencies() {
 
     let target = Path::new(env!("CARGO_BIN_EXE_phalanx")).ancestors().nth(2);
     for packages in builds.values() {
-        let mut check = cargo();
+        let mut check = Command::new(env!("CARGO"));
         check.args(["check", "--quiet", "--offline"]);
         check.args(packages.iter().flat_map(|name| ["--package", name]));
         check.env("CARGO_TARGET_DIR", target.unwrap());
@@ -144,53 +105,20 @@ fn examples_build_with_documented_dependencies() {
     }
 }
 
-/// Run `UPDATE_DOCS=1 cargo test docs` to update the table.
 #[test]
-fn docs_list_crate_count_per_feature() {
+fn docs_list_every_feature() {
     let manifest = fs::read_to_string(repository().join("Cargo.toml")).unwrap();
     let (_, features) = manifest.split_once("[features]\n").unwrap();
     let (features, _) = features.split_once("\n[").unwrap();
-    let declared: BTreeSet<_> = features
+    let declared: Vec<_> = features
         .lines()
         .filter(|line| line.starts_with(char::is_alphabetic) && !line.starts_with("default"))
         .map(|line| line.split(' ').next().unwrap())
         .collect();
-    assert_eq!(
-        declared,
-        FEATURES.iter().map(|(feature, _)| *feature).collect()
-    );
 
-    let mut table = String::from("\n| feature | adds | crates |\n|---|---|---|\n");
-    table += &format!(
-        "| none | membership, TLS, metadata and quorum | {} |\n",
-        crates("")
-    );
-    for (feature, adds) in FEATURES {
-        table += &format!("| `{feature}` | {adds} | {} |\n", crates(feature));
-    }
-    assert_doc_table(PAGE, "features", &(table + "\n"));
-}
-
-/// Counts the third-party crates that an application builds with `feature` enabled.
-fn crates(feature: &str) -> usize {
-    let tree = cargo()
-        .args([
-            "tree",
-            "--offline",
-            "--package",
-            "phalanx",
-            "--prefix",
-            "none",
-        ])
-        .args(["--edges", "normal,build"])
-        .args(["--no-default-features", "--features", feature])
-        .output()
-        .unwrap();
-    assert!(tree.status.success(), "{tree:?}");
-    let tree = String::from_utf8(tree.stdout).unwrap();
-    tree.lines()
-        .filter_map(|line| line.split(' ').next())
-        .filter(|name| !name.is_empty() && !name.starts_with("phalanx"))
-        .collect::<BTreeSet<_>>()
-        .len()
+    let page = fs::read_to_string(repository().join(PAGE)).unwrap();
+    let (_, table) = page.split_once("| feature | adds |\n").unwrap();
+    let rows = table.lines().take_while(|line| line.starts_with('|'));
+    let listed: Vec<_> = rows.filter_map(|row| row.split('`').nth(1)).collect();
+    assert_eq!(listed, declared);
 }

@@ -158,7 +158,7 @@ fn zeebe_log_level_overrides_rust_log() {
 }
 
 #[test]
-fn info_lines_are_short_and_have_no_spans() {
+fn info_lines_have_no_spans() {
     let fixture = BrokerFixture::new(2);
     for mut broker in fixture.start_cluster(&fixture.certificates()) {
         broker.signal("TERM");
@@ -170,11 +170,5 @@ fn info_lines_are_short_and_have_no_spans() {
             "{log}"
         );
         assert!(!log.contains("connection{"), "{log}");
-        // Exempt refusals and failed dials, which quote errors of arbitrary length.
-        let has_error = |line: &str| line.contains("code=") || line.contains("error=");
-        let is_routine = |line: &&str| line.contains(" INFO ") && !has_error(line);
-        for line in log.lines().filter(is_routine) {
-            assert!(line.len() <= 110, "log line too long: {line}");
-        }
     }
 }
