@@ -6,6 +6,7 @@
 #![allow(clippy::unwrap_used, reason = "a panic fails the test")]
 
 mod certificates;
+mod child;
 mod doc_tables;
 mod seeds;
 mod skip;
@@ -13,6 +14,7 @@ mod skip;
 use std::path::Path;
 
 pub use certificates::{TestCa, TestCertificate};
+pub use child::{assert_child_passes, child_test, in_own_process, is_child_test};
 pub use doc_tables::assert_doc_table;
 pub use seeds::{quick_or_full, seeds};
 pub use skip::{is_installed, require, require_open_files, skip};

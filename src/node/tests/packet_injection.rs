@@ -8,7 +8,6 @@
 use std::collections::BTreeMap;
 use std::fs;
 use std::net::{Ipv4Addr, SocketAddr};
-use std::process::Command;
 use std::time::Duration;
 
 use rand::RngExt;
@@ -23,6 +22,7 @@ use phalanx_gossip::fault_injection::FaultSwitch;
 use phalanx_gossip::member::MemberId;
 use phalanx_protocol::crypto::REPLAY_WINDOW_LEN;
 use phalanx_protocol::membership::Event;
+use phalanx_test_support::in_own_process;
 
 const SEED: u64 = 23;
 /// How many datagrams to send before waiting for them to be processed. A burst fits in a socket
@@ -40,24 +40,11 @@ const GROWTH_MAX_KIB: u64 = 1_024;
 #[ignore = "it takes a minute"]
 #[test]
 fn injected_traffic_changes_neither_views_nor_memory() {
-    let output = Command::new(std::env::current_exe().unwrap())
-        .args([
-            "--exact",
-            "tests::packet_injection::forged_traffic_flood_is_dropped",
-        ])
-        .args(["--ignored", "--nocapture"])
-        .output()
-        .unwrap();
-    let stdout = String::from_utf8_lossy(&output.stdout);
-    let errors = String::from_utf8_lossy(&output.stderr);
-    println!("{stdout}");
-    assert!(output.status.success(), "{stdout}{errors}");
-    assert!(stdout.contains("1 passed"), "{stdout}");
+    in_own_process(flood_with_forged_traffic);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "run by the test above, in a process of its own"]
-async fn forged_traffic_flood_is_dropped() {
+#[tokio::main(worker_threads = 2)]
+async fn flood_with_forged_traffic() {
     println!("seed {SEED}");
     for protocol in ["UDP", "TCP"] {
         let broken = ProxiedCluster::form().await;

@@ -7,9 +7,9 @@
 
 use std::io::{BufRead, BufReader, Read};
 use std::net::SocketAddr;
-use std::process::{Child, ChildStdout, Command, Stdio};
+use std::process::{Child, ChildStdout, Stdio};
 use std::time::Duration;
-use std::{env, fs, future, io, thread};
+use std::{env, fs, future, io};
 
 use bytes::{Bytes, BytesMut};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
@@ -29,7 +29,7 @@ use phalanx_messages::wire::{
     SessionFrameHeader, SessionSettings,
 };
 use phalanx_protocol::membership::MESSAGE_LINKS_MAX;
-use phalanx_test_support::{TestCa, TestCertificate};
+use phalanx_test_support::{TestCa, TestCertificate, child_test};
 use phalanx_trust::TlsContext;
 
 /// How far the victim's memory may grow across all of the attacker's connections, each of which has
@@ -176,9 +176,7 @@ struct VictimProcess {
 impl VictimProcess {
     fn spawn(ca: &TestCa) -> Self {
         let TestCertificate { chain, key, .. } = ca.issue("victim");
-        let test = thread::current().name().unwrap().to_owned();
-        let mut child = Command::new(env::current_exe().unwrap())
-            .args(["--exact", &test, "--nocapture"])
+        let mut child = child_test(&[])
             .env(CHAIN_VARIABLE, chain)
             .env(KEY_VARIABLE, key)
             .stdin(Stdio::piped())

@@ -14,16 +14,20 @@ mod performance;
 mod testbed;
 mod whole_nodes;
 
+use std::error::Error;
 use std::time::Duration;
 
 use super::transcript::{TranscriptDetail, TranscriptEntry};
-use super::{CertValidity, CertificateAuthority, tls_options};
+use super::{CertValidity, CertificateAuthority, Testbed, tls_options};
 use super::{Latency, LinkConfig, NodeId};
 use crate::engine::network::Network;
 use crate::engine::options::{NetworkOptions, plain_options};
 use phalanx_common::Timestamp;
 use phalanx_gossip::event::Event;
+use phalanx_node::{Node, Request};
 use phalanx_test_support::seeds;
+
+type TestResult<T = ()> = Result<T, Box<dyn Error + Send + Sync>>;
 
 const TEN_MS: Duration = Duration::from_millis(10);
 
@@ -59,14 +63,42 @@ fn unjoined_pair_with(options: NetworkOptions) -> (Network, [NodeId; 2]) {
 fn formed(count: u32, options: NetworkOptions, seed: u64) -> (Network, Vec<NodeId>) {
     let mut network = Network::new(options, seed);
     let nodes = network.add_plain_nodes(count);
+    start_and_converge(&mut network, secs(60));
+    (network, nodes)
+}
+
+/// Starts every node and runs the network until they all know each other.
+#[track_caller]
+fn start_and_converge(network: &mut Network, timeout: Duration) {
     network.start_all();
-    let formed = network.run_until(secs(60), TEN_MS, Network::views_are_complete);
+    let formed = network.run_until(timeout, TEN_MS, Network::views_are_complete);
     assert!(
         formed.unwrap().is_some(),
-        "the cluster should form\n{}",
+        "the cluster should form within {timeout:?}:\n{}",
         network.transcript()
     );
-    (network, nodes)
+}
+
+/// Starts members 1 to `count` with an `echo` handler. The last member runs in its own process, so
+/// that it can be paused or crashed.
+async fn echo_cluster(network: &Testbed, count: usize) -> TestResult<Vec<Node>> {
+    let mut nodes = Vec::new();
+    for id in 1..count {
+        nodes.push(network.node(id).start().await?);
+    }
+    nodes.push(network.spawn(count, network.node(count).start()).await??);
+    serve_echo(&nodes).await?;
+    Ok(nodes)
+}
+
+/// Waits for the nodes to see each other, and gives each an `echo` handler.
+async fn serve_echo(nodes: &[Node]) -> TestResult {
+    for node in nodes {
+        node.wait_until(|live| live.len() == nodes.len()).await?;
+        let echo = async |request: Request| request.into_payload();
+        node.messenger().handle("echo", echo).forever();
+    }
+    Ok(())
 }
 
 /// Adds nodes with certificates from a single CA, without starting them.

@@ -2,10 +2,10 @@
 //! the builder.
 
 use std::fs;
-use std::process::Command;
 
 use phalanx::members::Role;
 use phalanx::{NodeBuilder, config};
+use phalanx_test_support::{assert_child_passes, child_test};
 
 fn load(role: Role, yaml: &str) -> Result<NodeBuilder, config::ConfigError> {
     let file = tempfile::NamedTempFile::new().unwrap();
@@ -57,11 +57,5 @@ fn load_reads_process_environment() {
         assert_eq!(builder.config().unwrap().cluster_name, name);
         return;
     }
-    let output = Command::new(std::env::current_exe().unwrap())
-        .arg("config::load_reads_process_environment")
-        .env(NAME, "in-variable")
-        .output()
-        .unwrap();
-    let text = String::from_utf8_lossy(&output.stdout);
-    assert!(text.contains("ok. 1 passed"), "{text}");
+    assert_child_passes(child_test(&[]).env(NAME, "in-variable"));
 }

@@ -11,6 +11,7 @@ use std::time::Duration;
 use phalanx::options::SwimConfig;
 use phalanx::testing;
 use phalanx::{Event, EventStream, NodeBuilder, StreamItem};
+use phalanx_test_support::{assert_child_passes, child_test, is_child_test};
 use phalanx_trust::DevCertificates;
 use rustls::crypto::CryptoProvider;
 use rustls::{ClientConfig, RootCertStore};
@@ -134,25 +135,16 @@ fn current_thread() -> std::io::Result<Runtime> {
 /// The default provider can only be set once per process, so each case runs in its own process.
 #[test]
 fn node_keeps_default_crypto_provider_unchanged() {
-    for host in ["none", "own"] {
-        let output = Command::new(std::env::current_exe().unwrap())
-            .args([
-                "--ignored",
-                "--exact",
-                "api::embedded::child_process_keeps_its_default_crypto_provider",
-            ])
-            .env("PROVIDER", host)
-            .output()
-            .unwrap();
-        let text = String::from_utf8_lossy(&output.stdout);
-        assert!(text.contains("1 passed"), "{host}: {output:?}");
+    if is_child_test() {
+        return check_default_provider(std::env::var("PROVIDER").unwrap() == "own");
+    }
+    for provider in ["none", "own"] {
+        assert_child_passes(child_test(&[]).env("PROVIDER", provider));
     }
 }
 
-#[tokio::test]
-#[ignore = "another test runs it, in a process of its own"]
-async fn child_process_keeps_its_default_crypto_provider() {
-    let own = std::env::var("PROVIDER").unwrap() == "own";
+#[tokio::main(flavor = "current_thread")]
+async fn check_default_provider(own: bool) {
     if own {
         // Mimic an application that calls `install_default` at the top of `main`.
         let mut provider = rustls::crypto::aws_lc_rs::default_provider();

@@ -4,6 +4,7 @@
 //! [`BrokerProcess`].
 
 use std::collections::BTreeMap;
+use std::fs;
 use std::io::{Read, Write};
 use std::net::{Ipv4Addr, TcpStream};
 use std::ops::RangeInclusive;
@@ -80,6 +81,17 @@ impl BrokerFixture {
 
     pub(crate) fn admin_port(&self, id: usize) -> u16 {
         self.ports[self.size + id]
+    }
+
+    pub(crate) fn admin_url(&self, id: usize) -> String {
+        format!("http://127.0.0.1:{}", self.admin_port(id))
+    }
+
+    /// Runs a command against broker `id` and returns its exit code, stdout and stderr.
+    pub(crate) fn run_admin(&self, id: usize, args: &[&str]) -> (Option<i32>, String, String) {
+        run(phalanx(&[])
+            .args(args)
+            .args(["--admin", &self.admin_url(id)]))
     }
 
     /// Returns the range covering every broker's TCP and gossip ports, plus one unused port.
@@ -288,6 +300,17 @@ pub(crate) fn phalanx(variables: &[(&str, String)]) -> Command {
     command
 }
 
+/// Runs a command and returns its exit code, stdout and stderr.
+pub(crate) fn run(command: &mut Command) -> (Option<i32>, String, String) {
+    let output = command.output().unwrap();
+    let text = |bytes| String::from_utf8(bytes).unwrap();
+    (
+        output.status.code(),
+        text(output.stdout),
+        text(output.stderr),
+    )
+}
+
 /// Sends a request to a management port and returns the response's head and body.
 pub(crate) fn request(port: u16, method: &str, path: &str) -> Result<(String, String), String> {
     request_with(port, method, path, "")
@@ -323,4 +346,10 @@ pub(crate) fn final_error(log: &str) -> &str {
     assert!(error.starts_with("error: "), "{log}");
     assert_eq!(message_count(error), 1, "{log}");
     error
+}
+
+/// Overwrites a broker's certificate chain and key.
+pub(crate) fn replace_files(current: &NodeCertFiles, replacement: &NodeCertFiles) {
+    fs::copy(&replacement.key, &current.key).unwrap();
+    fs::copy(&replacement.chain, &current.chain).unwrap();
 }

@@ -1,30 +1,19 @@
 //! Tests that an unresponsive member doesn't hold up broadcasts and requests to the rest of the
 //! cluster.
 
-use std::error::Error;
-
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep};
 
-use crate::tests::secs;
+use crate::tests::{TestResult, echo_cluster, secs};
 use crate::{Testbed, for_each_seed};
 use phalanx_gossip::member::MemberId;
 use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_messages::MessageError;
-use phalanx_node::{Node, Request};
+use phalanx_node::Node;
 
 /// Starts three members that echo requests, then pauses the third while it's still in every view.
-async fn cluster(network: &Testbed) -> Result<[Node; 3], Box<dyn Error + Send + Sync>> {
-    let nodes = [
-        network.node(1).start().await?,
-        network.node(2).start().await?,
-        network.spawn(3, network.node(3).start()).await??,
-    ];
-    for node in &nodes {
-        node.wait_until(|live| live.len() == 3).await?;
-        let echo = async |request: Request| request.into_payload();
-        node.messenger().handle("echo", echo).forever();
-    }
+async fn with_paused_member(network: &Testbed) -> TestResult<Vec<Node>> {
+    let nodes = echo_cluster(network, 3).await?;
     sleep(secs(3)).await;
     network.pause(3);
     Ok(nodes)
@@ -37,7 +26,7 @@ fn id(text: &str) -> MemberId {
 #[test]
 fn silent_members_do_not_starve_dials() {
     for_each_seed(1..=1, async |network| {
-        let nodes = cluster(&network).await?;
+        let nodes = with_paused_member(&network).await?;
         let mut to = vec![id("3"); 200];
         to.push(id("2"));
         let began = Instant::now();
@@ -51,7 +40,7 @@ fn silent_members_do_not_starve_dials() {
 #[test]
 fn broadcast_reports_each_outcome_as_it_comes() {
     for_each_seed(1..=1, async |network| {
-        let nodes = cluster(&network).await?;
+        let nodes = with_paused_member(&network).await?;
         let began = Instant::now();
         let mut outcomes = nodes[0]
             .messenger()
@@ -71,7 +60,7 @@ fn broadcast_reports_each_outcome_as_it_comes() {
 fn broadcast_backlog_is_bounded_for_each_member() {
     for (len, backlog) in [(1, 1_024), (1 << 20, 16)] {
         for_each_seed(1..=1, async |network| {
-            let nodes = cluster(&network).await?;
+            let nodes = with_paused_member(&network).await?;
             let messenger = nodes[0].messenger();
             let (sender, mut received) = mpsc::unbounded_channel();
             let _news = nodes[1]

@@ -3,7 +3,6 @@
 //! These tests run complete nodes on the testbed, in many cases repeating over plaintext, TLS, QUIC
 //! and with UDP disabled.
 
-use std::error::Error;
 use std::num::NonZeroUsize;
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,15 +11,13 @@ use parking_lot::Mutex;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::{Instant, sleep};
 
-use crate::tests::secs;
+use crate::tests::{TestResult, secs, serve_echo};
 use crate::{FaultEffect, FaultRule, IpProtocol, Latency, LossModel, Testbed, for_each_seed};
 use phalanx_gossip::member::{MemberId, MemberState};
 use phalanx_messages::{DeliveryStatus, MessageError};
 use phalanx_node::transport::Transport;
-use phalanx_node::{AdminHandle, HandlerError, Node, NodeConfig, Request, StopReason};
+use phalanx_node::{AdminHandle, HandlerError, Node, NodeConfig, StopReason};
 use phalanx_test_support::seeds;
-
-pub(super) type TestResult<T = ()> = Result<T, Box<dyn Error + Send + Sync>>;
 
 /// Long enough for any leave to finish its work.
 const TIMEOUT: Duration = secs(60);
@@ -67,12 +64,8 @@ pub(super) async fn cluster<const N: usize>(
             _ => Node::start(config).await?,
         });
     }
-    for node in &nodes {
-        node.wait_until(|live| live.len() == N).await?;
-        let echo = async |request: Request| request.into_payload();
-        node.messenger().handle("echo", echo).forever();
-    }
-    Ok(nodes.try_into().unwrap())
+    serve_echo(&nodes).await?;
+    Ok(nodes.try_into().expect("there are N"))
 }
 
 /// Registers a handler that counts the messages received on `subject`.

@@ -5,8 +5,8 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::task::JoinHandle;
 use tokio::time::sleep;
 
-use super::leave::{Setup, TestResult, millis};
-use crate::tests::secs;
+use super::leave::{Setup, millis};
+use crate::tests::{TestResult, secs};
 use crate::{Testbed, for_each_seed};
 use phalanx_gossip::member::MemberState;
 use phalanx_gossip::wire::next_release::PROTOCOLS;

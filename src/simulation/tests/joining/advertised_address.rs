@@ -3,18 +3,15 @@
 //!
 //! Member N runs on a host named `nN` with the address 10.0.0.N.
 
-use std::error::Error;
 use std::net::IpAddr;
 use std::time::Duration;
 
 use tokio::time::sleep;
 
-use crate::tests::secs;
+use crate::tests::{TestResult, secs};
 use crate::{Testbed, for_each_seed};
 use phalanx_node::{DEFAULT_PORT, Node};
 use phalanx_test_support::seeds;
-
-type TestResult<T> = Result<T, Box<dyn Error + Send + Sync>>;
 
 /// How long the cluster may take to recover once DNS and the interfaces are back to normal.
 const RECOVERY_TIMEOUT: Duration = secs(15);

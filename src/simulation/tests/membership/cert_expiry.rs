@@ -12,7 +12,7 @@ use phalanx_protocol::membership::*;
 const CERT_LIFETIME: Duration = Duration::from_secs(60);
 
 /// Forms a three-node cluster in which the last node's certificate expires after [`CERT_LIFETIME`].
-fn formed(policy: CertExpiryPolicy, age: Option<Duration>) -> (Network, Vec<NodeId>) {
+fn with_expiring_member(policy: CertExpiryPolicy, age: Option<Duration>) -> (Network, Vec<NodeId>) {
     let authority = TestCa::new(1);
     let end = NetworkOptions::default().start + CERT_LIFETIME;
     let trust = |number| match number {
@@ -47,7 +47,7 @@ fn untrusted(network: &Network, node: NodeId) -> Vec<RefusalCode> {
 
 #[test]
 fn keep_policy_retains_member_with_expired_certificate() {
-    let (mut network, nodes) = formed(CertExpiryPolicy::Keep, None);
+    let (mut network, nodes) = with_expiring_member(CertExpiryPolicy::Keep, None);
     let [first, second, last] = nodes[..] else {
         panic!("expected three nodes");
     };
@@ -78,7 +78,7 @@ fn keep_policy_retains_member_with_expired_certificate() {
 
 #[test]
 fn evict_policy_removes_member_with_expired_certificate() {
-    let (mut network, nodes) = formed(CertExpiryPolicy::Evict, None);
+    let (mut network, nodes) = with_expiring_member(CertExpiryPolicy::Evict, None);
     let [first, second, last] = nodes[..] else {
         panic!("expected three nodes");
     };
@@ -95,7 +95,7 @@ fn evict_policy_removes_member_with_expired_certificate() {
 #[test]
 fn periodic_certificate_reverification_keeps_connections() {
     let age = Some(Duration::from_secs(10));
-    let (mut network, nodes) = formed(CertExpiryPolicy::Keep, age);
+    let (mut network, nodes) = with_expiring_member(CertExpiryPolicy::Keep, age);
     let first = nodes[0];
     let before = links_to(&network, first, 1);
     let membership = network.membership(first).unwrap();

@@ -6,13 +6,11 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::tests::secs;
+use crate::tests::{TestResult, secs};
 use crate::{Testbed, for_each_seed};
 use phalanx_node::{AdminHandle, Node};
 use phalanx_protocol::membership::QuorumStatus::{self, Majority, Minority, Unknown};
 use phalanx_test_support::seeds;
-
-type TestResult<T> = Result<T, Box<dyn Error + Send + Sync>>;
 
 /// How long a node may take to notice that it's isolated, plus one tick of the simulated clock.
 const QUORUM_LOSS_DELAY: Duration = Duration::from_millis(4_510);

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use rcgen::CertificateParams;
 
-use crate::tests::secs;
+use crate::tests::{secs, start_and_converge};
 use crate::{Network, NetworkOptions, NodeId, plain_options};
 use phalanx_common::Timestamp;
 use phalanx_gossip::member::MemberState;
@@ -136,15 +136,7 @@ pub(super) fn cluster(
 ) -> (Network, Vec<NodeId>) {
     let mut network = Network::new(NetworkOptions::default(), seed);
     let nodes = add_nodes(&mut network, 0..count, trust, change);
-    network.start_all();
-    let formed = network
-        .run_until(secs(10), STEP, Network::views_are_complete)
-        .unwrap();
-    assert!(
-        formed.is_some(),
-        "seed {seed}: the cluster should form\n{}",
-        network.transcript()
-    );
+    start_and_converge(&mut network, secs(10));
     (network, nodes)
 }
 

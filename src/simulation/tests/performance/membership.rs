@@ -8,7 +8,7 @@ use std::fmt::Display;
 use std::thread;
 use std::time::Duration;
 
-use crate::tests::secs;
+use crate::tests::{formed, secs, start_and_converge};
 use crate::{
     FaultEffect, FaultRule, LossModel, Network, NetworkOptions, NodeId, ObservedChange,
     plain_options,
@@ -20,28 +20,6 @@ use phalanx_test_support::{TestCertificate, assert_doc_table, seeds};
 use phalanx_trust::{TlsContext, TlsPem};
 
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(10);
-
-/// Starts `count` nodes and waits for the cluster to form.
-fn formed(
-    count: u32,
-    seed: u64,
-    options: impl Fn(u32) -> MembershipOptions,
-) -> (Network, Vec<NodeId>) {
-    let mut network = Network::new(NetworkOptions::default(), seed);
-    let contact = options(0).local.advertised;
-    let add = |number| network.add_node(options(number), None, vec![contact.into()]);
-    let nodes = (0..count).map(add).collect();
-    network.start_all();
-    let formed = network
-        .run_until(secs(60), POLL_INTERVAL, Network::views_are_complete)
-        .unwrap();
-    assert!(
-        formed.is_some(),
-        "seed {seed}: the cluster should form\n{}",
-        network.transcript()
-    );
-    (network, nodes)
-}
 
 pub(super) fn print_figure(name: &str, value: impl Display) {
     println!("figure {name}: {value}");
@@ -151,7 +129,11 @@ fn measure_mass_join() -> String {
 /// Splits 100 nodes in half for 10 minutes, and returns how long the views take to converge once
 /// the partition heals.
 fn partition_heal_time(seed: u64, options: impl Fn(u32) -> MembershipOptions) -> Duration {
-    let (mut network, nodes) = formed(100, seed, options);
+    let mut network = Network::new(NetworkOptions::default(), seed);
+    let contact = options(0).local.advertised;
+    let add = |number| network.add_node(options(number), None, vec![contact.into()]);
+    let nodes: Vec<_> = (0..100).map(add).collect();
+    start_and_converge(&mut network, secs(60));
     let (left, right) = nodes.split_at(50);
     let before = network.transcript().entries().len();
     let cut = network.add_rule(FaultRule::partition(&[left, right]));
@@ -214,7 +196,7 @@ pub(super) fn longest_death(network: &Network) -> Duration {
 }
 
 fn measure_packet_loss() -> String {
-    let (mut network, _) = formed(100, 1, plain_options);
+    let (mut network, _) = formed(100, NetworkOptions::default(), 1);
     let loss = network.add_rule(FaultRule::everywhere(
         None,
         FaultEffect::Lose(LossModel::percent(20)),
@@ -261,7 +243,7 @@ pub(super) fn shared_tls_context(now: Timestamp) -> TlsContext {
 
 /// Crashes one of three nodes and returns how long the other two take to declare it dead.
 fn detection_time(seed: u64) -> Duration {
-    let (mut network, nodes) = formed(3, seed, plain_options);
+    let (mut network, nodes) = formed(3, NetworkOptions::default(), seed);
     network.run_for(secs(5)).unwrap();
     network.crash(nodes[1]);
     let sees_it = |network: &Network, observer| {
@@ -291,7 +273,7 @@ fn measure_crash_detection() -> String {
 #[test]
 fn restarted_node_rejoins_within_2s() {
     let restarts = |seed, down: u64| {
-        let (mut network, nodes) = formed(3, seed, plain_options);
+        let (mut network, nodes) = formed(3, NetworkOptions::default(), seed);
         network.crash(nodes[1]);
         network.run_for(secs(down)).unwrap();
         network.start(nodes[1]);
@@ -313,7 +295,7 @@ fn restarted_node_rejoins_within_2s() {
 /// Pauses one of three nodes. Returns the network and how long the views took to converge after the
 /// node resumed.
 fn pause(seed: u64, pause: Duration) -> (Network, Duration) {
-    let (mut network, nodes) = formed(3, seed, plain_options);
+    let (mut network, nodes) = formed(3, NetworkOptions::default(), seed);
     network.run_for(secs(5)).unwrap();
     network.pause(nodes[2]);
     network.run_for(pause).unwrap();

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use super::membership::{POLL_INTERVAL, longest_death, millis, print_figure, shared_tls_context};
-use crate::tests::secs;
+use crate::tests::{secs, start_and_converge};
 use crate::{
     FaultEffect, FaultRule, LossModel, Network, NetworkOptions, NodeId, ObservedChange,
     plain_options,
@@ -31,13 +31,7 @@ fn nodes(count: u32, seed: u64) -> (Network, Vec<NodeId>) {
 
 fn formed(count: u32, seed: u64) -> (Network, Vec<NodeId>) {
     let (mut network, nodes) = nodes(count, seed);
-    network.start_all();
-    let formed = network.run_until(secs(60), POLL_INTERVAL, Network::views_are_complete);
-    assert!(
-        formed.unwrap().is_some(),
-        "seed {seed}: the cluster should form\n{}",
-        network.transcript()
-    );
+    start_and_converge(&mut network, secs(60));
     (network, nodes)
 }
 

@@ -9,8 +9,8 @@ use parking_lot::Mutex;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::{Instant, sleep, timeout};
 
-use super::failures::{TestResult, assert_contains, failure_of};
-use crate::tests::secs;
+use super::failures::{assert_contains, failure_of};
+use crate::tests::{TestResult, secs};
 use crate::{ProcessState, Testbed, for_each_seed};
 use phalanx_gossip::member::{MemberId, MemberState};
 use phalanx_messages::DeliveryStatus;

@@ -1,13 +1,10 @@
 //! Tests that panics, hangs and ineffective faults fail a testbed run, and that the failure message
 //! explains why.
 
-use std::env;
-use std::error::Error;
 use std::fs;
 use std::future::pending;
 use std::io;
 use std::panic::{self, AssertUnwindSafe, catch_unwind};
-use std::process::Command;
 use std::sync::{Arc, mpsc};
 use std::thread;
 
@@ -15,11 +12,10 @@ use parking_lot::Mutex;
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 
-use crate::tests::secs;
+use crate::tests::{TestResult, secs};
 use crate::{FaultEffect, FaultRule, LossModel, Testbed, for_each_seed};
 use phalanx_node::{Node, Request};
-
-pub(super) type TestResult<T = ()> = Result<T, Box<dyn Error + Send + Sync>>;
+use phalanx_test_support::in_own_process;
 
 /// An action that fails the run, and text that the failure message must contain.
 type Case = (fn(&Testbed), &'static str);
@@ -131,20 +127,6 @@ fn panic_during_shutdown_fails_seed() {
         });
         assert_contains(&text, &["seed 1: planted panic\n"]);
     }
-}
-
-/// Reruns the current test in a separate process, since the panic hook is global.
-fn in_own_process(test: impl FnOnce()) {
-    const IS_CHILD: &str = "PHALANX_TEST_IS_CHILD";
-    if env::var_os(IS_CHILD).is_some() {
-        return test();
-    }
-    let output = Command::new(env::current_exe().unwrap())
-        .args(["--exact", thread::current().name().unwrap()])
-        .env(IS_CHILD, "1")
-        .output()
-        .unwrap();
-    assert_contains(&String::from_utf8_lossy(&output.stdout), &["ok. 1 passed"]);
 }
 
 #[test]

@@ -2,7 +2,6 @@
 //! that its timing matches real sockets.
 
 use std::collections::HashMap;
-use std::error::Error;
 use std::fmt::Write as _;
 use std::future::poll_fn;
 use std::panic::catch_unwind;
@@ -11,7 +10,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep, timeout_at};
 
-use crate::tests::secs;
+use crate::tests::{echo_cluster, secs};
 use crate::{FaultEffect, FaultRule, IpProtocol, Latency, LossModel, Testbed, for_each_seed};
 use phalanx_gossip::event::Event;
 use phalanx_gossip::member::{MemberId, MemberState};
@@ -19,30 +18,8 @@ use phalanx_gossip::wire::hash::sha256;
 use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_messages::{DeliveryStatus, MessageError};
 use phalanx_node::runtime::traits::NodeRuntime;
-use phalanx_node::{Node, Request, StopReason, StreamItem};
+use phalanx_node::{Node, StopReason, StreamItem};
 use phalanx_test_support::seeds;
-
-type TestResult<T> = Result<T, Box<dyn Error + Send + Sync>>;
-
-/// Starts `count` members on the test's own runtime, except for the last, which gets a separate
-/// process.
-async fn cluster(network: &Testbed, count: usize) -> TestResult<Vec<Node>> {
-    let mut nodes = Vec::new();
-    for id in 1..=count {
-        let start = network.node(id).start();
-        nodes.push(if id == count {
-            network.spawn(id, start).await??
-        } else {
-            start.await?
-        });
-    }
-    for node in &nodes {
-        node.wait_until(|live| live.len() == count).await?;
-        let echo = async |request: Request| request.into_payload();
-        node.messenger().handle("echo", echo).forever();
-    }
-    Ok(nodes)
-}
 
 async fn timed_echo(from: &Node, to: &str) -> (Result<(), MessageError>, Duration) {
     let to = MemberId::new(to).unwrap();
@@ -54,7 +31,7 @@ async fn timed_echo(from: &Node, to: &str) -> (Result<(), MessageError>, Duratio
 #[test]
 fn drain_lists_crashed_member_as_unconfirmed_until_declared_dead() {
     for_each_seed([1], async |network| {
-        let nodes = cluster(&network, 3).await?;
+        let nodes = echo_cluster(&network, 3).await?;
         assert_eq!(nodes[0].drain(secs(30)).await.acknowledged, 2);
         nodes[2].abort().await;
         // It takes at least 300 ms for the member to be declared dead.
@@ -95,7 +72,7 @@ fn drain_waits_for_own_pending_joiner() {
 #[test]
 fn leave_is_acknowledged_after_it_cancels_requests() {
     for_each_seed([1], async |network| {
-        let nodes = cluster(&network, 3).await?;
+        let nodes = echo_cluster(&network, 3).await?;
         let messenger = nodes[0].messenger();
         let _never = messenger.handle("never", async |_| std::future::pending::<()>().await);
         let caller = nodes[1].messenger();
@@ -124,7 +101,7 @@ fn leave_is_acknowledged_after_it_cancels_requests() {
 fn time_until_death(fault: impl Fn(&Testbed)) -> Duration {
     let times = Mutex::new(Vec::new());
     for_each_seed(seeds(1..=9), async |network| {
-        let nodes = cluster(&network, 3).await?;
+        let nodes = echo_cluster(&network, 3).await?;
         sleep(secs(5)).await;
         let mut events = nodes[0].events();
         let began = Instant::now();
@@ -162,7 +139,7 @@ fn testbed_detection_times_match_real_processes() {
 #[test]
 fn late_closing_listener_does_not_hide_crash() {
     for_each_seed(seeds(1..=5), async |network| {
-        let nodes = cluster(&network, 3).await?;
+        let nodes = echo_cluster(&network, 3).await?;
         sleep(secs(10)).await;
         let killed_at = Instant::now();
         network.crash(3);
@@ -191,7 +168,7 @@ fn late_closing_listener_does_not_hide_crash() {
 #[test]
 fn crashed_process_rejoins_after_restart() {
     for_each_seed([1], async |network| {
-        let nodes = cluster(&network, 3).await?;
+        let nodes = echo_cluster(&network, 3).await?;
         network.crash(3);
         nodes[0].wait_until(|live| live.len() == 2).await?;
         let restarted = network.spawn(3, network.node(3).start()).await??;
@@ -215,7 +192,7 @@ fn request_survives_only_short_partition() {
         ),
     ] {
         for_each_seed(seeds(1..=3), async |network| {
-            let nodes = cluster(&network, 3).await?;
+            let nodes = echo_cluster(&network, 3).await?;
             assert_eq!(timed_echo(&nodes[0], "3").await.0, Ok(()));
             let cut = network.partition(&[&["1", "2"], &["3"]]);
             let heal = async {
@@ -237,7 +214,7 @@ fn request_survives_only_short_partition() {
 #[test]
 fn testbed_applies_delay_loss_and_protocol_rules() {
     for_each_seed([1], async |network| {
-        let nodes = cluster(&network, 3).await?;
+        let nodes = echo_cluster(&network, 3).await?;
         let slow = FaultEffect::Delay(Latency::constant(Duration::from_millis(100)));
         let slow = network.add_rule(FaultRule::everywhere(None, slow));
         assert_eq!(timed_echo(&nodes[0], "2").await.0, Ok(()));
@@ -272,7 +249,7 @@ fn testbed_applies_delay_loss_and_protocol_rules() {
 #[test]
 fn paused_simulated_task_sees_time_jump_on_resume() {
     for_each_seed([1], async |network| {
-        cluster(&network, 2).await?;
+        echo_cluster(&network, 2).await?;
         let ticks = Arc::new(Mutex::new(vec![Instant::now()]));
         let written = Arc::clone(&ticks);
         drop(network.spawn(2, async move {
@@ -309,7 +286,7 @@ fn paused_simulated_task_sees_time_jump_on_resume() {
 fn log(count: usize, seed: u64) -> String {
     let log = Arc::new(Mutex::new(String::new()));
     for_each_seed([seed], async |network| {
-        let nodes = cluster(&network, count).await?;
+        let nodes = echo_cluster(&network, count).await?;
         for node in &nodes {
             let mut events = node.events();
             let id = node.local().id().clone();

@@ -45,7 +45,6 @@ mod setup;
 mod workload;
 
 use std::collections::BTreeMap;
-use std::error::Error;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
@@ -56,6 +55,7 @@ use tokio::time::{sleep, timeout};
 
 use super::secs;
 use crate::model::rng::SimRng;
+use crate::tests::TestResult;
 use crate::{Latency, LinkConfig, NodeId, Testbed, for_each_seed};
 use certificates::Certificates;
 use faults::Faults;
@@ -68,8 +68,6 @@ use phalanx_test_support::{repository, seeds};
 use phalanx_trust::TlsConfig;
 use promises::{DETECTION_TIME, Promise, Run, Verdicts};
 use setup::Setup;
-
-type TestResult<T> = Result<T, Box<dyn Error + Send + Sync>>;
 
 /// How long faults are injected for.
 const CHAOS_DURATION: Duration = secs(30);

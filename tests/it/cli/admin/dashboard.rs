@@ -78,7 +78,7 @@ pub(crate) fn visit(page: &BrowserPage, fixture: &BrokerFixture) {
         let is_served = head.starts_with("HTTP/1.0 200");
         is_served.then_some(()).ok_or(head)
     });
-    page.navigate(&url(fixture));
+    page.navigate(&fixture.admin_url(0));
 }
 
 fn assert_connectivity_check(page: &BrowserPage) {
@@ -207,7 +207,8 @@ fn assert_no_external_requests(page: &BrowserPage, fixture: &BrokerFixture) {
         requested.iter().any(|name| name.ends_with("/topology")),
         "{requested:?}"
     );
-    let is_ours = |name: &&str| name.starts_with(&url(fixture)) || name.starts_with("data:");
+    let is_ours =
+        |name: &&str| name.starts_with(&fixture.admin_url(0)) || name.starts_with("data:");
     assert!(requested.iter().all(is_ours), "{requested:?}");
     assert_eq!(page.console_errors(), [""; 0]);
 }
@@ -241,13 +242,13 @@ fn browser_dashboard_keeps_token_in_session_storage() {
     page.wait_for("#certificates", "TLS is disabled");
     let _other = fixture.start(1, &BrokerSecurity::Plain);
     page.wait_for("#timeline", "1 joined");
-    page.navigate(&url(&fixture));
+    page.navigate(&fixture.admin_url(0));
     page.wait_for("#verdict", "All 2 members are alive");
     let kept = page
         .run("return [location.href, document.cookie, localStorage.length, sessionStorage.length]");
     assert_eq!(
         kept,
-        serde_json::json!([format!("{}/", url(&fixture)), "", 0, 1])
+        serde_json::json!([format!("{}/", fixture.admin_url(0)), "", 0, 1])
     );
     assert_refusals_are_collapsed(&page, &fixture);
 }
@@ -288,10 +289,6 @@ fn cells(page: &BrowserPage, kind: &str) -> Vec<String> {
         .iter()
         .map(|label| label.as_str().unwrap().to_owned())
         .collect()
-}
-
-fn url(fixture: &BrokerFixture) -> String {
-    format!("http://127.0.0.1:{}", fixture.admin_port(0))
 }
 
 fn screenshot(page: &BrowserPage, name: &str) {

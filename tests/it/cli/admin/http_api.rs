@@ -15,7 +15,7 @@ use serde_json::Value;
 
 use crate::cli::fixture::{
     BrokerFixture, BrokerProcess, BrokerSecurity, TIMEOUT, alive, all_but, phalanx, request,
-    request_with, wait_for_view,
+    request_with, run, wait_for_view,
 };
 use crate::support::{now, wait_until};
 
@@ -39,7 +39,7 @@ fn admin_commands_inspect_and_remove_members() {
     brokers[2].signal("KILL");
     brokers[2].wait();
     wait_for_view(&[&brokers[0], &brokers[1]], &all_but(0..3, 2, "dead"));
-    let (code, out, err) = run_admin(&fixture, 0, &["forget", "2"]);
+    let (code, out, err) = fixture.run_admin(0, &["forget", "2"]);
     assert_eq!(code, Some(0), "{err}");
     assert!(out.contains("removed member 2"), "{out}");
     wait_for_view(&[&brokers[0], &brokers[1]], &alive(0..2));
@@ -50,7 +50,7 @@ fn admin_commands_inspect_and_remove_members() {
     brokers[2] = fixture.start(2, &security[2]);
     wait_for_view(&brokers.iter().collect::<Vec<_>>(), &alive(0..3));
 
-    let (code, out, _) = run_admin(&fixture, 1, &["leave"]);
+    let (code, out, _) = fixture.run_admin(1, &["leave"]);
     assert_eq!((code, out.as_str()), (Some(0), "the node has left\n"));
     assert_eq!(brokers[1].wait().code(), Some(0));
     wait_for_view(&[&brokers[0]], &all_but(0..3, 1, "left"));
@@ -70,7 +70,7 @@ fn assert_commands_show_cluster(fixture: &BrokerFixture) {
     let links = topology["links"].to_string();
     assert!(links.contains("X25519MLKEM768"), "{links}");
     for (args, expected_text) in [(&["members"], "this node"), (&["events"], "2 joined")] {
-        let (code, out, err) = run_admin(fixture, 0, args);
+        let (code, out, err) = fixture.run_admin(0, args);
         assert_eq!(code, Some(0), "{args:?}: {err}");
         assert!(out.contains(expected_text), "{args:?}: {out}");
     }
@@ -168,7 +168,7 @@ fn event_stream_resumes_from_last_event_id() {
             "--format",
             "json",
             "--admin",
-            &url(&fixture, 0),
+            &fixture.admin_url(0),
         ])
         .stdout(Stdio::piped())
         .spawn()
@@ -201,7 +201,8 @@ fn admin_server_requires_token_over_tls() {
         ("MANAGEMENT_SERVER_SSL_CERTIFICATEPRIVATEKEY", text(&key)),
     ]);
     let _broker = fixture.start_with_env(0, &variables);
-    let https = url(&fixture, 0)
+    let https = fixture
+        .admin_url(0)
         .replace("http:", "https:")
         .replace("127.0.0.1", "localhost");
     let list_members = |token: &str| {
@@ -549,24 +550,4 @@ pub(crate) fn certificate(directory: &Path, name: &str) -> (PathBuf, PathBuf, Pa
 
 fn text(path: &Path) -> String {
     path.display().to_string()
-}
-
-fn url(fixture: &BrokerFixture, id: usize) -> String {
-    format!("http://127.0.0.1:{}", fixture.admin_port(id))
-}
-
-/// Runs a command against a broker's management port.
-fn run_admin(fixture: &BrokerFixture, id: usize, args: &[&str]) -> (Option<i32>, String, String) {
-    run(phalanx(&[]).args(args).args(["--admin", &url(fixture, id)]))
-}
-
-/// Returns the exit code, stdout and stderr.
-pub(crate) fn run(command: &mut Command) -> (Option<i32>, String, String) {
-    let output = command.output().unwrap();
-    let text = |bytes| String::from_utf8(bytes).unwrap();
-    (
-        output.status.code(),
-        text(output.stdout),
-        text(output.stderr),
-    )
 }

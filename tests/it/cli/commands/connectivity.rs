@@ -3,15 +3,14 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::Output;
 
 use phalanx_trust::{DevCertificates, DevNodeFiles, certificates_from_pem, certificates_to_pem};
 use serde_json::Value;
 
 use crate::cli::fixture::{
-    BrokerFixture, BrokerProcess, BrokerSecurity, TIMEOUT, alive, phalanx, request, wait_for_view,
+    BrokerFixture, BrokerProcess, BrokerSecurity, alive, phalanx, request, wait_for_view,
 };
-use crate::support::{now, wait_until};
+use crate::support::now;
 use crate::tls::openssl_recipes::NodeCertFiles;
 
 /// Longer than any of these tests, so that no member is declared dead.
@@ -33,19 +32,10 @@ fn start_cluster(fixture: &BrokerFixture, security: &[BrokerSecurity]) -> Vec<Br
 }
 
 /// Runs a command against broker 0 and returns its JSON output and exit code.
-fn run_admin(fixture: &BrokerFixture, args: &[&str]) -> (Vec<Value>, Option<i32>) {
-    let admin = format!("http://127.0.0.1:{}", fixture.admin_port(0));
-    let output: Output = phalanx(&[])
-        .args(args)
-        .args(["--admin", &admin, "--format", "json"])
-        .output()
-        .unwrap();
-    let errors = String::from_utf8_lossy(&output.stderr);
-    let found = serde_json::from_slice(&output.stdout);
-    (
-        found.unwrap_or_else(|error| panic!("{error}: {errors}")),
-        output.status.code(),
-    )
+fn run_json(fixture: &BrokerFixture, args: &[&str]) -> (Vec<Value>, Option<i32>) {
+    let (code, stdout, stderr) = fixture.run_admin(0, &[args, &["--format", "json"]].concat());
+    let json = serde_json::from_str(&stdout).unwrap_or_else(|error| panic!("{error}: {stderr}"));
+    (json, code)
 }
 
 /// Returns each failure as the refusing member, the refused member and the code.
@@ -98,13 +88,10 @@ fn doctor_and_log_report_different_voters() {
     };
     let brokers = [(0, "0"), (1, "0,1,2")].map(start);
     wait_for_view(&brokers.each_ref(), &alive(0..2));
-    wait_until("the log warns", TIMEOUT, || {
-        let log = brokers[0].process.stderr();
-        log.contains("has a different voter list")
-            .then_some(())
-            .ok_or(log)
-    });
-    let admin = format!("http://127.0.0.1:{}", fixture.admin_port(0));
+    brokers[0]
+        .process
+        .wait_for_stderr("has a different voter list");
+    let admin = fixture.admin_url(0);
     let output = phalanx(&[]).args(["doctor", "--admin", &admin]).output();
     let output = output.unwrap();
     let report = String::from_utf8_lossy(&output.stdout);
@@ -118,7 +105,7 @@ fn connectivity_check_passes_in_healthy_cluster() {
     let fixture = BrokerFixture::new(3);
     for security in [fixture.certificates(), vec![BrokerSecurity::Plain; 3]] {
         let brokers = start_cluster(&fixture, &security);
-        let (found, exit) = run_admin(&fixture, &["doctor"]);
+        let (found, exit) = run_json(&fixture, &["doctor"]);
         assert_eq!((found.len(), exit), (6, Some(0)), "{found:#?}");
         assert_eq!(failures(&found), []);
         for broker in &brokers {
@@ -161,7 +148,7 @@ fn connectivity_check_finds_member_missing_ca() {
     }
     let _brokers = start_cluster(&fixture, &security);
     reload(&fixture, 2, &files(&security[2]).chain, &own[2]);
-    let (found, exit) = run_admin(&fixture, &["doctor"]);
+    let (found, exit) = run_json(&fixture, &["doctor"]);
     assert_eq!(exit, Some(1));
     // The code is `BadSignature` because both CAs have the same name.
     assert_eq!(failures(&found), [("2", "1", "BadSignature")], "{found:#?}");
@@ -172,7 +159,7 @@ fn connectivity_check_times_out_on_paused_member() {
     let fixture = BrokerFixture::new(3);
     let brokers = start_cluster(&fixture, &fixture.certificates());
     brokers[2].process.stop();
-    let (found, exit) = run_admin(&fixture, &["doctor"]);
+    let (found, exit) = run_json(&fixture, &["doctor"]);
     assert_eq!((found.len(), exit), (6, Some(1)));
     let expected = [("0", "2"), ("1", "2"), ("2", "0"), ("2", "1")];
     let expected = expected.map(|(from, to)| (from, to, "HandshakeTimeout"));
@@ -194,7 +181,7 @@ fn certs_check_rejects_certificate_of_untrusted_ca() {
     let check = |chain: &Path| {
         let key = private_key.display().to_string();
         let chain = chain.display().to_string();
-        run_admin(&fixture, &["certs", "check", &chain, "--key", &key])
+        run_json(&fixture, &["certs", "check", &chain, "--key", &key])
     };
 
     let (found, exit) = check(&certificate_chain);

@@ -337,7 +337,7 @@ fn doctor_notes_shared_keys() {
     let mut security = fixture.certificates();
     security[1] = security[0].clone();
     let _cluster = pair(&fixture, &security);
-    let admin = format!("http://127.0.0.1:{}", fixture.admin_port(0));
+    let admin = fixture.admin_url(0);
     let output = phalanx(&[])
         .args(["doctor", "--admin", &admin])
         .output()

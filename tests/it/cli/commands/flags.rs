@@ -5,9 +5,8 @@ use std::fs;
 
 use serde_json::{Value, json};
 
-use crate::cli::admin::http_api::run;
 use crate::cli::fixture::{
-    BrokerFixture, BrokerSecurity, TIMEOUT, alive, final_error, phalanx, wait_for_view,
+    BrokerFixture, BrokerSecurity, TIMEOUT, alive, final_error, phalanx, run, wait_for_view,
 };
 use crate::support::wait_until;
 
@@ -29,14 +28,7 @@ fn flags_start_cluster_and_survive_reload() {
     });
     wait_for_view(&brokers.each_ref(), &alive(0..2));
     brokers[1].signal("HUP");
-    let log = wait_until("it has reloaded", TIMEOUT, || {
-        let log = brokers[1].process.stderr();
-        if log.contains("SIGHUP") {
-            Ok(log)
-        } else {
-            Err(log)
-        }
-    });
+    let log = brokers[1].process.wait_for_stderr("SIGHUP");
     assert!(!log.contains("need a restart"), "{log}");
 }
 

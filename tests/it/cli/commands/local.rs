@@ -7,8 +7,7 @@ use std::process::{Child, Stdio};
 
 use serde_json::Value;
 
-use crate::cli::admin::http_api::run;
-use crate::cli::fixture::{BrokerFixture, TIMEOUT, phalanx, request};
+use crate::cli::fixture::{BrokerFixture, TIMEOUT, phalanx, request, run};
 use crate::support::{ChildProcess, free_ports, wait_until};
 
 #[test]
@@ -227,7 +226,7 @@ fn interrupted_local_check_leaves_gracefully() {
 #[test]
 fn members_command_waits_for_expected_states() {
     let fixture = BrokerFixture::new(2);
-    let url = format!("http://127.0.0.1:{}", fixture.admin_port(0));
+    let url = fixture.admin_url(0);
     let members = |options: &[&str]| {
         let mut command = phalanx(&[]);
         command.args(["members", "--admin", &url]).args(options);

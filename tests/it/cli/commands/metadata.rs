@@ -8,27 +8,11 @@ use serde_json::Value;
 use crate::cli::fixture::{BrokerFixture, TIMEOUT, phalanx, request_with};
 use crate::support::wait_until;
 
-/// Runs a command against broker 0 and returns its exit code, stdout and stderr.
-fn run_admin(fixture: &BrokerFixture, args: &[&str]) -> (Option<i32>, String, String) {
-    let admin = format!("127.0.0.1:{}", fixture.admin_port(0));
-    let output = phalanx(&[])
-        .args(args)
-        .args(["--admin", &admin])
-        .output()
-        .unwrap();
-    let text = |bytes| String::from_utf8(bytes).unwrap();
-    (
-        output.status.code(),
-        text(output.stdout),
-        text(output.stderr),
-    )
-}
-
 #[test]
 fn metadata_set_by_cli_reaches_other_members() {
     let fixture = BrokerFixture::new(2);
     let brokers = fixture.start_cluster(&fixture.certificates());
-    let (code, out, err) = run_admin(&fixture, &["metadata", "set", "zone/a b", "Zürich"]);
+    let (code, out, err) = fixture.run_admin(0, &["metadata", "set", "zone/a b", "Zürich"]);
     assert_eq!(code, Some(0), "{err}");
     assert!(out.contains("zone/a b  Zürich"), "{out}");
     // The headers end early here, so the CRLF that `request_with` appends becomes part of the
@@ -53,17 +37,17 @@ fn metadata_set_by_cli_reaches_other_members() {
     assert_eq!(own["values"]["zone/a b"], "Zürich");
     assert_eq!(own["binary"]["blob"], "AQINCg==");
 
-    let (_, out, _) = run_admin(&fixture, &["metadata"]);
+    let (_, out, _) = fixture.run_admin(0, &["metadata"]);
     assert!(
         out.contains("AQINCg== (Base64)") && out.contains("1       -"),
         "{out}"
     );
-    let (_, out, _) = run_admin(&fixture, &["metadata", "--of", "1", "--format", "json"]);
+    let (_, out, _) = fixture.run_admin(0, &["metadata", "--of", "1", "--format", "json"]);
     let shown: Vec<Value> = serde_json::from_str(&out).unwrap();
     assert_eq!((shown.len(), &shown[0]["version"]), (1, &0.into()));
-    let (code, out, _) = run_admin(&fixture, &["metadata", "remove", "zone/a b"]);
+    let (code, out, _) = fixture.run_admin(0, &["metadata", "remove", "zone/a b"]);
     assert!(code == Some(0) && !out.contains("Zürich"), "{out}");
-    let (code, _, err) = run_admin(&fixture, &["metadata", "set", &"k".repeat(129), "x"]);
+    let (code, _, err) = fixture.run_admin(0, &["metadata", "set", &"k".repeat(129), "x"]);
     assert_eq!(code, Some(1));
     assert!(err.contains("1 to 128 bytes, got 129"), "{err}");
 
@@ -81,12 +65,12 @@ fn metadata_set_by_cli_reaches_other_members() {
         assert_eq!(output.status.code(), Some(exit), "{text}");
         assert!(text.contains(words), "{text}");
     }
-    let (code, _, err) = run_admin(&fixture, &["metadata", "remove", "zoen"]);
+    let (code, _, err) = fixture.run_admin(0, &["metadata", "remove", "zoen"]);
     assert!(
         code == Some(1) && err.contains("is not set on this node"),
         "{err}"
     );
-    let (code, _, err) = run_admin(&fixture, &["metadata", "--of", "1", "set", "zone", "x"]);
+    let (code, _, err) = fixture.run_admin(0, &["metadata", "--of", "1", "set", "zone", "x"]);
     assert!(
         code == Some(2) && err.contains("only its own metadata"),
         "{err}"

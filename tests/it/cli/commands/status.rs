@@ -6,9 +6,8 @@ use std::time::Duration;
 use phalanx_trust::DevCertificates;
 use serde_json::{Value, json};
 
-use crate::cli::admin::http_api::run;
 use crate::cli::fixture::{
-    BrokerFixture, BrokerSecurity, TIMEOUT, all_but, phalanx, wait_for_view,
+    BrokerFixture, BrokerSecurity, TIMEOUT, all_but, phalanx, run, wait_for_view,
 };
 use crate::support::{ChildProcess, now, wait_until};
 use crate::tls::openssl_recipes::NodeCertFiles;

@@ -5,8 +5,7 @@ use std::fs;
 use phalanx_test_support::repository;
 use serde_json::Value;
 
-use crate::cli::admin::http_api::run;
-use crate::cli::fixture::{BrokerFixture, BrokerSecurity, TIMEOUT, phalanx};
+use crate::cli::fixture::{BrokerFixture, BrokerSecurity, TIMEOUT, phalanx, run};
 use crate::support::wait_until;
 
 #[test]

@@ -165,11 +165,8 @@ fn connection_flood_does_not_evict_death_event() {
     let of_kind = |kind: &str| events.iter().filter(|event| event["kind"] == kind).count();
     assert_eq!(of_kind("MemberDied"), 1);
     let refused = of_kind("Refused");
-    assert!(
-        (1..=2 * LINES_MAX).contains(&refused),
-        "refusals should be logged but rate-limited, got {refused} lines"
-    );
-    let admin = format!("http://127.0.0.1:{}", fixture.admin_port(0));
+    assert!((1..=2 * LINES_MAX).contains(&refused), "{refused}");
+    let admin = fixture.admin_url(0);
     let output = phalanx(&[]).args(["events", "--admin", &admin]).output();
     let stdout = String::from_utf8(output.unwrap().stdout).unwrap();
     assert!(stdout.contains("1 was declared dead"), "{stdout}");

@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 
 use phalanx::options::SwimConfig;
 use phalanx::{DeliveryStatus, MessageError, Node, RefusalCode, Request, testing};
-use phalanx_test_support::{require, skip};
+use phalanx_test_support::{assert_child_passes, child_test, is_child_test, require, skip};
 use tokio::time::timeout;
 
 use crate::cli::fixture::{BrokerFixture, BrokerSecurity, TIMEOUT, phalanx};
@@ -453,20 +453,13 @@ fn real_partition_heals_like_simulated_one() {
 #[ignore = "waits for real timeouts"]
 #[test]
 fn requests_during_real_outage_match_simulation() {
-    const WITHIN: &str = "PHALANX_TEST_WITHIN";
-    if std::env::var_os(WITHIN).is_some() {
+    if is_child_test() {
         return request_across_outages();
     }
     if let Some(network) = NamespaceNetwork::new(1, &[]) {
         // Rerun this test inside the namespace, where it can safely block the loopback interface.
-        let own = "cli::daemon::network_namespaces::requests_during_real_outage_match_simulation";
-        let status = Command::new("ip")
-            .args(["netns", "exec", &network.namespace(1)])
-            .arg(std::env::current_exe().unwrap())
-            .args(["--exact", own, "--include-ignored", "--nocapture"])
-            .env(WITHIN, "1")
-            .status();
-        assert!(status.unwrap().success());
+        let namespace = network.namespace(1);
+        assert_child_passes(&mut child_test(&["ip", "netns", "exec", &namespace]));
     }
 }
 

@@ -177,10 +177,7 @@ fn exit_code_after_signalling_twice(signal: &str) -> Option<i32> {
     brokers[1].process.stop();
     brokers[0].signal(signal);
     let leaving = "leaving the cluster; press Ctrl-C to exit immediately";
-    wait_until("it is leaving", TIMEOUT, || {
-        let log = brokers[0].process.stderr();
-        log.contains(leaving).then_some(()).ok_or(log)
-    });
+    brokers[0].process.wait_for_stderr(leaving);
     brokers[0].signal(signal);
     brokers[0].wait().code()
 }

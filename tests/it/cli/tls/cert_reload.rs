@@ -8,7 +8,8 @@ use phalanx_trust::DevCertificates;
 use serde_json::Value;
 
 use crate::cli::fixture::{
-    BrokerFixture, BrokerSecurity, TIMEOUT, alive, phalanx, request, request_with, wait_for_view,
+    BrokerFixture, BrokerSecurity, TIMEOUT, alive, replace_files, request, request_with,
+    wait_for_view,
 };
 use crate::support::{now, wait_until};
 use crate::tls::openssl_recipes::NodeCertFiles;
@@ -31,7 +32,7 @@ fn daemon_reloads_certificates_on_request() {
     ];
     wait_for_view(&brokers.iter().collect::<Vec<_>>(), &alive(0..2));
 
-    replace(&files[0], &issue(&fixture, &ca, 0, "second"));
+    replace_files(&files[0], &issue(&fixture, &ca, 0, "second"));
     brokers[0].signal("HUP");
     wait_until("the log reports it", TIMEOUT, || {
         let log = brokers[0].process.stderr();
@@ -42,7 +43,7 @@ fn daemon_reloads_certificates_on_request() {
         }
     });
 
-    replace(&files[0], &issue(&fixture, &ca, 0, "third"));
+    replace_files(&files[0], &issue(&fixture, &ca, 0, "third"));
     let (code, out, _) = reload(&fixture, &[]);
     assert_eq!(code, Some(0));
     let view: Value = serde_json::from_str(&out).unwrap();
@@ -53,7 +54,7 @@ fn daemon_reloads_certificates_on_request() {
     );
 
     let other_ca = DevCertificates::new(now()).unwrap();
-    replace(&files[0], &issue(&fixture, &other_ca, 0, "fourth"));
+    replace_files(&files[0], &issue(&fixture, &other_ca, 0, "fourth"));
     let (code, out, _) = reload(&fixture, &[]);
     let view: Value = serde_json::from_str(&out).unwrap();
     assert_eq!((code, &view["renewed"]), (Some(0), &Value::Bool(false)));
@@ -83,18 +84,8 @@ fn daemon_reloads_certificates_on_request() {
 }
 
 fn reload(fixture: &BrokerFixture, options: &[&str]) -> (Option<i32>, String, String) {
-    let admin = format!("http://127.0.0.1:{}", fixture.admin_port(0));
-    let output = phalanx(&[])
-        .args(["certs", "reload", "--format", "json", "--admin", &admin])
-        .args(options)
-        .output()
-        .unwrap();
-    let text = |bytes| String::from_utf8(bytes).unwrap();
-    (
-        output.status.code(),
-        text(output.stdout),
-        text(output.stderr),
-    )
+    let args = [&["certs", "reload", "--format", "json"], options].concat();
+    fixture.run_admin(0, &args)
 }
 
 fn issue(fixture: &BrokerFixture, ca: &DevCertificates, id: usize, name: &str) -> NodeCertFiles {
@@ -106,12 +97,6 @@ fn issue(fixture: &BrokerFixture, ca: &DevCertificates, id: usize, name: &str) -
         key: files.private_key,
         trusted: None,
     }
-}
-
-fn replace(current: &NodeCertFiles, replacement: &NodeCertFiles) {
-    let copy = |from: &Path, to: &Path| fs::write(to, fs::read(from).unwrap()).unwrap();
-    copy(&replacement.chain, &current.chain);
-    copy(&replacement.key, &current.key);
 }
 
 /// Certificate rules are reloaded too, while any other changed settings are only listed. An invalid

@@ -154,14 +154,9 @@ fn rotation_to_new_intermediate_ca_succeeds() {
     // Update the brokers one at a time. The earlier ones wait for the last.
     for (id, broker) in brokers.iter().enumerate() {
         secret.replace(&[id], &two, ChainFile::WithCa);
-        wait_until("the files are read", TIMEOUT, || {
-            let log = broker.process.stderr();
-            if log.contains("now trusting the new certificates") {
-                Ok(())
-            } else {
-                Err(log)
-            }
-        });
+        broker
+            .process
+            .wait_for_stderr("now trusting the new certificates");
     }
     wait_for_rotation(&brokers);
     assert_no_member_lost(&brokers);
@@ -191,14 +186,9 @@ fn daemon_restarted_during_ca_rotation_rejoins() {
     brokers[1].signal("TERM");
     brokers[1].wait();
     brokers[1] = secret.start(1);
-    wait_until("it logs the refusal", TIMEOUT, || {
-        let log = brokers[1].process.stderr();
-        if log.contains("code=CertificateOutdated") {
-            Ok(())
-        } else {
-            Err(log)
-        }
-    });
+    brokers[1]
+        .process
+        .wait_for_stderr("code=CertificateOutdated");
     secret.replace(&[2], &new, ChainFile::WithCa);
     wait_for_view(&brokers.iter().collect::<Vec<_>>(), &alive(0..3));
 }
@@ -238,7 +228,7 @@ fn reload_with_no_overlap_flag_distrusts_old_ca() {
         warnings.contains(hint).then_some(()).ok_or(warnings)
     });
     for id in 0..2 {
-        let admin = format!("http://127.0.0.1:{}", fixture.admin_port(id));
+        let admin = fixture.admin_url(id);
         let reload = phalanx(&[])
             .args(["certs", "reload", "--no-overlap", "--admin", &admin])
             .output()

@@ -7,8 +7,8 @@ use std::io::Write;
 use phalanx_trust::DevCertificates;
 
 use crate::cli::fixture::{
-    BrokerFixture, BrokerProcess, BrokerSecurity, TIMEOUT, alive, all_but, phalanx, request,
-    wait_for_view,
+    BrokerFixture, BrokerProcess, BrokerSecurity, TIMEOUT, alive, all_but, phalanx, replace_files,
+    request, wait_for_view,
 };
 use crate::support::{now, wait_until};
 use crate::tls::openssl_recipes::NodeCertFiles;
@@ -31,11 +31,6 @@ fn start(fixture: &BrokerFixture, id: usize, security: &BrokerSecurity) -> Broke
         ),
     ]);
     fixture.start_with_env(id, &variables)
-}
-
-fn replace(current: &NodeCertFiles, replacement: &NodeCertFiles) {
-    fs::copy(&replacement.key, &current.key).unwrap();
-    fs::copy(&replacement.chain, &current.chain).unwrap();
 }
 
 /// Waits until brokers 0 and 1 are the only live members in each other's views.
@@ -73,7 +68,7 @@ fn revoked_certificate_stays_refused_after_restart() {
     };
     let own = issue("own");
     let leaked = issue("leaked");
-    replace(&own, &leaked);
+    replace_files(&own, &leaked);
     let names = [issue("first"), issue("second"), own.clone(), leaked.clone()];
     let security = names.map(BrokerSecurity::Tls);
     let revoked = fixture.directory().join("revoked");
@@ -97,7 +92,7 @@ fn revoked_certificate_stays_refused_after_restart() {
     until_refused(&brokers);
 
     // The rightful owner rejoins as soon as it has a new certificate.
-    replace(&own, &issue("new"));
+    replace_files(&own, &issue("new"));
     wait_for_view(&[&brokers[2]], &all_but(0..SIZE, 3, "dead"));
     brokers[2].signal("TERM");
     brokers[2].wait();
@@ -124,14 +119,9 @@ fn revoked_certificate_stays_refused_after_restart() {
     let mut open = OpenOptions::new().append(true).open(&revoked).unwrap();
     open.write_all(b"0123456789abcdef\n").unwrap();
     drop(open);
-    wait_until("the log reports it", TIMEOUT, || {
-        let log = brokers[0].process.stderr();
-        if log.contains("failed to reload certificates") {
-            Ok(())
-        } else {
-            Err(log)
-        }
-    });
+    brokers[0]
+        .process
+        .wait_for_stderr("failed to reload certificates");
     until_refused(&brokers);
     let (head, _) = request(fixture.admin_port(0), "POST", "/certificates/reload").unwrap();
     assert!(head.starts_with("HTTP/1.0 409"), "{head}");
