@@ -220,6 +220,16 @@ impl BrokerProcess {
             .collect())
     }
 
+    /// Returns the broker's recent events of one kind, such as `MemberDied`.
+    pub(crate) fn events(&self, kind: &str) -> Vec<Value> {
+        let recent = self.get("/events/recent").unwrap();
+        let events = recent["events"].as_array().unwrap().iter();
+        events
+            .filter(|event| event["kind"] == kind)
+            .cloned()
+            .collect()
+    }
+
     /// Returns how many refusals with `code` the broker has sent or received.
     pub(crate) fn refusals(&self, code: &str) -> u64 {
         self.get("/refusals")

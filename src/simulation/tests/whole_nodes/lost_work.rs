@@ -22,8 +22,10 @@ impl Run<'_> {
             return Some(format!("{who} logs {warning:?}, but its result disagrees"));
         }
         let (at, text) = warning?;
-        let reports_metadata = text.contains("unconfirmed_metadata=true");
-        let reports_work = !text.contains("handlers=0 calls=0 streams=0");
+        let reports_metadata = field(text, "unconfirmed_metadata") != Some("false");
+        let reports_work = ["handlers", "calls", "streams"]
+            .iter()
+            .any(|name| field(text, name) != Some("0"));
         let is_false = reports_metadata && !self.has_recent_metadata(leaver, leave)
             || reports_work && !self.has_work(leaver, at);
         is_false.then(|| format!("{who} has no cause to log at {at:?}: {text}"))
@@ -37,7 +39,7 @@ impl Run<'_> {
             let at = self.transcript.elapsed(*at);
             let is_match = *node == Some(leaver.id.member)
                 && (leave.at..=leaver.ended_at).contains(&at)
-                && text.contains("leave timed out");
+                && field(text, "unconfirmed_metadata").is_some();
             is_match.then_some((at, &**text))
         })
     }
@@ -87,4 +89,10 @@ impl Run<'_> {
             DETECTION_TIME
         }
     }
+}
+
+/// Returns the value of a `name=value` field in a log line.
+fn field<'a>(line: &'a str, name: &str) -> Option<&'a str> {
+    line.split_whitespace()
+        .find_map(|word| word.strip_prefix(name)?.strip_prefix('='))
 }

@@ -14,9 +14,10 @@ use std::time::{Duration, Instant};
 use phalanx::options::SwimConfig;
 use phalanx::{DeliveryStatus, MessageError, Node, RefusalCode, Request, testing};
 use phalanx_test_support::{assert_child_passes, child_test, is_child_test, require, skip};
+use serde_json::Value;
 use tokio::time::timeout;
 
-use crate::cli::fixture::{BrokerFixture, BrokerSecurity, TIMEOUT, phalanx};
+use crate::cli::fixture::{BrokerFixture, BrokerSecurity, TIMEOUT, phalanx, run};
 use crate::support::{ChildProcess, wait_until};
 
 const NODES: u32 = 3;
@@ -198,6 +199,17 @@ impl NamespaceNetwork {
         });
     }
 
+    /// Waits until a node has reported at least `count` events of one kind, and returns their number.
+    fn wait_for_events(&self, number: u32, kind: &str, count: usize) -> usize {
+        let args = ["events", "--format", "json"];
+        wait_until(&format!("node {number} reports {kind}"), TIMEOUT, || {
+            let (_, stdout, stderr) = run(&mut self.phalanx(number, &args, &[]));
+            let events: Vec<Value> = serde_json::from_str(&stdout).map_err(|_| stderr)?;
+            let seen = events.iter().filter(|event| event["kind"] == kind).count();
+            (seen >= count).then_some(seen).ok_or(stdout)
+        })
+    }
+
     fn wait_for_quorum(&self, number: u32, quorum: &str) {
         let args = ["members", "--format", "json"];
         wait_until(&format!("{quorum} at node {number}"), TIMEOUT, || {
@@ -267,11 +279,8 @@ fn node_follows_address_of_its_interface() {
     ip(1, "addr add 10.77.0.1/24 dev eth0\n");
     let security = fixture.certificates();
     let brokers = [1, 2].map(|number| network.start_pod(&fixture, number, &security, None));
-    wait_for_log(&brokers[1], "no contact point is responding");
-    assert!(
-        !network.is_ready(2),
-        "a node advertising loopback should not be ready"
-    );
+    network.wait_for_events(2, "Alone", 1);
+    assert!(!network.is_ready(2), "it advertises loopback");
     ip(2, "addr add 10.77.0.2/24 dev eth0\n");
     network.wait_for_second_node_at("10.77.0.2");
     ip(2, "addr flush dev eth0\n");
@@ -306,8 +315,8 @@ fn advertised_address_follows_dns_change() {
         };
         let hosts = fixture.directory().join("hosts");
         fs::write(&hosts, format!("{first_answer}\n")).unwrap();
-        let second = network.start_pod(&fixture, 2, &security, Some("pod"));
-        wait_for_log(&second, "no contact point is responding");
+        let _second = network.start_pod(&fixture, 2, &security, Some("pod"));
+        network.wait_for_events(2, "Alone", 1);
         // A wrong answer delays readiness, but a missing one doesn't.
         assert_eq!(
             network.is_ready(2),
@@ -316,7 +325,7 @@ fn advertised_address_follows_dns_change() {
         );
         let _first = network.start_pod(&fixture, 1, &security, None);
         if first_answer.contains("10.99") {
-            wait_for_log(&second, "refused to let this node join");
+            network.wait_for_events(2, "JoinRefused", 1);
         } else {
             network.wait_for_second_node_at("10.77.0.2");
         }
@@ -338,18 +347,11 @@ fn node_tells_forwarded_from_reused_address() {
         let fixture = BrokerFixture::new(2);
         let security = vec![BrokerSecurity::Plain; 2];
         fs::write(fixture.directory().join("hosts"), format!("{answer} pod\n")).unwrap();
-        let first = network.start_pod(&fixture, 1, &security, None);
-        wait_for_log(&first, "listening");
+        let _first = network.start_pod(&fixture, 1, &security, None);
+        network.wait_until_seen(1, &["0=alive"]);
         let second = network.start_pod(&fixture, 2, &security, Some("pod"));
-        wait_for_log(&second, &format!("advertised={expected}:"));
+        second.wait_for_stderr(&format!("advertised={expected}:"));
     }
-}
-
-fn wait_for_log(process: &ChildProcess, words: &str) {
-    wait_until(words, TIMEOUT, || {
-        let log = process.stderr();
-        log.contains(words).then_some(()).ok_or(log)
-    });
 }
 
 /// Mimics a pod in an IPv6-only cluster with no host configured.
@@ -426,14 +428,13 @@ fn real_partition_heals_like_simulated_one() {
         network.wait_until_seen(number, &ALL_ALIVE);
         network.wait_for_quorum(number, "majority");
     }
-    // The log is written by another thread, so it may lag behind the view.
-    wait_until("each death is logged once", TIMEOUT, || {
-        let count = |broker: &ChildProcess| broker.stderr().matches("member died").count();
-        let deaths: Vec<_> = brokers.iter().map(count).collect();
-        (deaths == [1, 1, 2])
-            .then_some(())
-            .ok_or_else(|| format!("{deaths:?}"))
-    });
+    for (number, deaths) in [(1, 1), (2, 1), (3, 2)] {
+        let reported = network.wait_for_events(number, "MemberDied", deaths);
+        assert_eq!(
+            reported, deaths,
+            "node {number} should report each death once"
+        );
+    }
 
     // Pausing a process doesn't make it lose quorum, since it probes the voters again before
     // reporting its status.
@@ -442,11 +443,8 @@ fn real_partition_heals_like_simulated_one() {
     network.wait_for_quorum(1, "majority");
     brokers[2].signal("CONT");
     network.wait_for_quorum(3, "majority");
-    let log = brokers[2].stderr();
-    let warnings = log
-        .lines()
-        .filter(|line| line.contains("WARN") && line.contains("voters"));
-    assert_eq!(warnings.count(), 1, "{log}");
+    let losses = network.wait_for_events(3, "QuorumLost", 1);
+    assert_eq!(losses, 1, "only the partition should have cost the quorum");
 }
 
 /// Confirms on a real network what the tests on the simulated one expect.
@@ -560,6 +558,7 @@ fn lost_rack_of_processes_dies_together() {
         .enumerate()
         .map(start)
         .collect();
+    // Read the logs, because the management API only gives event times to the second.
     let wait_for_lines = |brokers: &[ChildProcess], text: &str, count: usize| {
         wait_until(text, TIMEOUT, || {
             let mut logs = brokers.iter().map(ChildProcess::stderr);

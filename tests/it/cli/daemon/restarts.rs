@@ -31,13 +31,17 @@ fn killed_daemon_is_declared_dead_and_rejoins() {
         let suspected = seen_by_all(&others, victim, &["suspect", "dead"], killed);
         let dead = seen_by_all(&others, victim, &["dead"], killed);
         for other in others {
-            // The log is written by another thread, so it may lag behind the view.
-            wait_until("the death is logged", TIMEOUT, || {
-                let log = other.process.stderr();
-                let has =
-                    |what| log.contains(&format!("member {what} member={victim} addr=127.0.0.1:"));
-                (has("suspected") && has("died")).then_some(()).ok_or(log)
-            });
+            for kind in ["MemberSuspected", "MemberDied"] {
+                // Events are recorded by another task, so they may lag behind the view.
+                wait_until(&format!("{kind} is reported"), TIMEOUT, || {
+                    let events = other.events(kind);
+                    let id = victim.to_string();
+                    let is_reported = events.iter().any(|event| event["member"] == id);
+                    is_reported
+                        .then_some(())
+                        .ok_or_else(|| format!("{events:?}"))
+                });
+            }
         }
 
         let started = now();

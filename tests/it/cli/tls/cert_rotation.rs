@@ -113,10 +113,12 @@ fn wait_for_rotation(brokers: &[BrokerProcess]) {
 fn assert_no_member_lost(brokers: &[BrokerProcess]) {
     for broker in brokers {
         wait_for_view(&[broker], &alive(0..3));
-        let log = broker.process.stderr();
-        for word in ["member died", "member left"] {
-            assert!(!log.contains(word), "unexpected {word:?} in: {log}");
-        }
+        let lost = [broker.events("MemberDied"), broker.events("MemberLeft")].concat();
+        assert!(
+            lost.is_empty(),
+            "broker {} lost members: {lost:?}",
+            broker.id
+        );
     }
 }
 
