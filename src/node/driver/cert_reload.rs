@@ -47,7 +47,8 @@ pub(crate) struct CertReloader {
     /// The current file paths and identity rules.
     pub(crate) options: TlsConfig,
     /// A SHA-256 hash of the files' contents, taken just before they were last loaded.
-    pub(crate) loaded: Option<[u8; 32]>,
+    pub(crate) loaded: [u8; 32],
+    pub(crate) last_failure: Option<ReloadFailure>,
     pub(crate) interval: Duration,
     /// How long previous anchors may remain trusted.
     pub(crate) overlap: Duration,
@@ -56,98 +57,162 @@ pub(crate) struct CertReloader {
     pub(crate) shared: Arc<NodeState>,
 }
 
+/// What [`CertReloader::wait`] found.
+enum Wakeup {
+    /// A caller has asked for a reload.
+    Requested(ReloadRequest),
+    /// The files have changed and are stable again.
+    FilesChanged,
+    /// The files match the certificates in use.
+    FilesUnchanged,
+}
+
+/// A failed reload, remembered so that it is logged once per edit rather than at every poll.
+#[derive(PartialEq)]
+pub(crate) struct ReloadFailure {
+    hash: [u8; 32],
+    error: String,
+}
+
+/// When the previous anchors are next due for a review, and for a repeated warning.
+#[derive(Default)]
+struct ReviewSchedule {
+    review_at: Timestamp,
+    remind_at: Timestamp,
+}
+
 impl CertReloader {
     /// Reloads the files whenever they change or a reload is requested.
     pub(crate) async fn run(mut self, results: mpsc::Sender<TaskResult>) {
-        let mut changing = None;
-        let mut last_failure = None;
-        let mut review_at = self.clock.now();
-        let mut remind_at = review_at;
-        loop {
-            let delay = match changing {
-                Some(_) => self.interval.min(DEBOUNCE_DELAY),
-                None => self.interval,
-            };
-            let request = tokio::select! {
-                biased;
-                Some(request) = self.requests.recv() => request,
-                () = sleep(delay) => {
-                    let hash = self.hash_files(&self.options).await;
-                    if hash == self.loaded {
-                        changing = None;
-                        if last_failure.take().is_some() {
-                            self.shared.record_reload(ReloadTarget::Certificates, Ok(()));
-                            tracing::info!("certificate files are valid again and match the \
-                                certificates in use");
-                        }
-                        let started = self.clock.now();
-                        if started >= review_at {
-                            let is_reminder = started >= remind_at;
-                            if is_reminder {
-                                remind_at = started + REMINDER_INTERVAL;
-                            }
-                            self.review(&results, is_reminder).await;
-                            let members = self.shared.core().members().count();
-                            let members = u32::try_from(members).unwrap_or(u32::MAX);
-                            review_at = started + REVIEW_DELAY_PER_MEMBER * members;
-                        }
-                        continue;
-                    }
-                    if changing.replace(hash) != Some(hash) {
-                        continue;
-                    }
-                    ReloadRequest::default()
-                }
-            };
-            changing = None;
-            let reply = request.reply;
-            let has_settings = request.options.is_some();
-            let options = request
-                .options
-                .map_or_else(|| self.options.clone(), |options| *options);
-            let hash = self.hash_files(&options).await;
-            let Some(result) = self.load(&options, request.overlap).await else {
-                return;
-            };
-            match &result {
-                Ok(()) => {
-                    (self.options, self.loaded) = (options, hash);
-                    last_failure = None;
-                    self.shared
-                        .record_reload(ReloadTarget::Certificates, Ok(()));
-                    if has_settings {
-                        self.shared
-                            .record_reload(ReloadTarget::Configuration, Ok(()));
-                    }
-                }
-                Err(error) => {
-                    // Rejected settings are discarded, so polling the files can't clear that failure.
-                    if options != self.options {
-                        self.shared
-                            .record_reload(ReloadTarget::Configuration, Err(error));
-                    } else if hash != self.loaded || matches!(error, ReloadError::Load(_)) {
-                        self.shared
-                            .record_reload(ReloadTarget::Certificates, Err(error));
-                    }
-                    // Invalid files are retried at every check, since they can become valid without
-                    // changing. Log the error once per edit, which may have been a revocation.
-                    let error = WithRemedy(error).to_string();
-                    let failure = Some((hash, error.clone()));
-                    if reply.is_some() || failure != last_failure {
-                        tracing::error!(
-                            %error,
-                            "failed to reload certificates; keeping the current ones and ignoring \
-                             any new revocations"
-                        );
-                    }
-                    // If the files already in use were rejected, the problem lies elsewhere.
-                    if hash != self.loaded {
-                        last_failure = failure;
-                    }
+        let mut schedule = ReviewSchedule::default();
+        while let Some(wakeup) = self.wait().await {
+            match wakeup {
+                Wakeup::Requested(request) => self.reload(request, &results).await,
+                Wakeup::FilesChanged => self.reload(ReloadRequest::default(), &results).await,
+                Wakeup::FilesUnchanged => {
+                    self.clear_failure();
+                    self.review_if_due(&mut schedule, &results).await;
                 }
             }
-            let _ = results.send(TaskResult::TlsReloaded(result, reply)).await;
         }
+    }
+
+    /// Waits for a request or the next poll. Returns `None` if the runtime is shutting down.
+    ///
+    /// A change is only reported once two consecutive polls have seen the same contents.
+    async fn wait(&mut self) -> Option<Wakeup> {
+        let mut delay = self.interval;
+        let mut previous = None;
+        loop {
+            tokio::select! {
+                biased;
+                Some(request) = self.requests.recv() => return Some(Wakeup::Requested(request)),
+                () = sleep(delay) => {}
+            }
+            let hash = self.hash_files(&self.options).await?;
+            if hash == self.loaded {
+                return Some(Wakeup::FilesUnchanged);
+            }
+            if previous == Some(hash) {
+                return Some(Wakeup::FilesChanged);
+            }
+            previous = Some(hash);
+            delay = delay.min(DEBOUNCE_DELAY);
+        }
+    }
+
+    /// Carries out a request and passes the result to the driver.
+    async fn reload(&mut self, request: ReloadRequest, results: &mpsc::Sender<TaskResult>) {
+        let has_settings = request.options.is_some();
+        let options = request
+            .options
+            .map_or_else(|| self.options.clone(), |options| *options);
+        let Some(hash) = self.hash_files(&options).await else {
+            return;
+        };
+        let Some(result) = self.load(&options, request.overlap).await else {
+            return;
+        };
+        match &result {
+            Ok(()) => {
+                self.options = options;
+                self.loaded = hash;
+                self.last_failure = None;
+                self.shared
+                    .record_reload(ReloadTarget::Certificates, Ok(()));
+                if has_settings {
+                    self.shared
+                        .record_reload(ReloadTarget::Configuration, Ok(()));
+                }
+            }
+            Err(error) => {
+                self.record_failure(error, &options, hash);
+                self.log_failure(error, hash, request.reply.is_some());
+            }
+        }
+        let _ = results
+            .send(TaskResult::TlsReloaded(result, request.reply))
+            .await;
+    }
+
+    /// Reports a failed reload as a problem with either the settings or the files.
+    fn record_failure(&self, error: &ReloadError, options: &TlsConfig, hash: [u8; 32]) {
+        // Rejected settings are discarded, so polling the files can't clear that failure.
+        if *options != self.options {
+            self.shared
+                .record_reload(ReloadTarget::Configuration, Err(error));
+        } else if hash != self.loaded || matches!(error, ReloadError::Load(_)) {
+            self.shared
+                .record_reload(ReloadTarget::Certificates, Err(error));
+        }
+    }
+
+    /// Logs a failed reload, unless it merely repeats the previous poll.
+    ///
+    /// Invalid files are retried at every poll, since they can become valid without changing. Each
+    /// edit is logged even if the error stays the same, because it may have been a revocation.
+    fn log_failure(&mut self, error: &ReloadError, hash: [u8; 32], is_requested: bool) {
+        let error = WithRemedy(error).to_string();
+        let failure = ReloadFailure { hash, error };
+        if is_requested || self.last_failure.as_ref() != Some(&failure) {
+            tracing::error!(
+                error = %failure.error,
+                "failed to reload certificates; keeping the current ones and ignoring any new \
+                 revocations"
+            );
+        }
+        // If the files already in use were rejected, the problem lies elsewhere.
+        if hash != self.loaded {
+            self.last_failure = Some(failure);
+        }
+    }
+
+    /// Withdraws the last failure, if any, now that the files have been restored.
+    fn clear_failure(&mut self) {
+        if self.last_failure.take().is_some() {
+            self.shared
+                .record_reload(ReloadTarget::Certificates, Ok(()));
+            tracing::info!("certificate files are valid again and match the certificates in use");
+        }
+    }
+
+    async fn review_if_due(
+        &self,
+        schedule: &mut ReviewSchedule,
+        results: &mpsc::Sender<TaskResult>,
+    ) {
+        let now = self.clock.now();
+        if now < schedule.review_at {
+            return;
+        }
+        let is_reminder = now >= schedule.remind_at;
+        if is_reminder {
+            schedule.remind_at = now + REMINDER_INTERVAL;
+        }
+        self.review(results, is_reminder).await;
+        let members = self.shared.core().members().count();
+        let members = u32::try_from(members).unwrap_or(u32::MAX);
+        schedule.review_at = now + REVIEW_DELAY_PER_MEMBER * members;
     }
 
     /// Loads the files and starts using them. Returns `None` if the runtime is shutting down.

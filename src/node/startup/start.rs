@@ -309,15 +309,18 @@ pub(crate) fn assemble(config: &NodeConfig, resources: BoundSockets) -> (Node, D
     shared.cluster_size = config.cluster_size;
     let shared = Arc::new(shared);
     *shared.rotation() = tls.map(CertRotation::new);
-    let reloader = files.map(|options| CertReloader {
-        options,
-        loaded: files_sha256,
-        interval: reload_interval,
-        overlap: trust_overlap,
-        clock: clock.clone(),
-        requests,
-        shared: Arc::clone(&shared),
-    });
+    let reloader = files
+        .zip(files_sha256)
+        .map(|(options, loaded)| CertReloader {
+            options,
+            loaded,
+            last_failure: None,
+            interval: reload_interval,
+            overlap: trust_overlap,
+            clock: clock.clone(),
+            requests,
+            shared: Arc::clone(&shared),
+        });
     let mut background = JoinSet::new();
     #[cfg(feature = "messaging")]
     background.spawn(MessagingState::of(&shared).run(Arc::clone(&shared), pool_tasks));
