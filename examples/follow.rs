@@ -1,6 +1,6 @@
 //! Joins a cluster and prints members as they come and go. Leaves on Ctrl-C or SIGTERM.
 
-use phalanx::{MemberChange, Node, TlsConfig};
+use phalanx::{Credentials, MemberChange, Node};
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
@@ -12,11 +12,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
         .member_id(id)
         .bind(address)
         .contact_point(contact)
-        .tls(TlsConfig {
-            certificate_chain: "certs/dev.pem".into(),
-            private_key: "certs/dev.key".into(),
-            ..TlsConfig::default()
-        })
+        .credentials(Credentials::files("certs/dev.pem", "certs/dev.key"))
         .start()
         .await?;
     leave_on_signal(node.clone())?;

@@ -57,20 +57,21 @@
 //!
 //! ```no_run
 //! # async fn example() -> Result<(), phalanx::StartError> {
-//! use phalanx::{Node, TlsConfig};
+//! use phalanx::{Credentials, Node};
 //!
-//! let files = TlsConfig {
-//!     certificate_chain: "node1.pem".into(), // the node's certificate, then those it trusts
-//!     private_key: "node1.key".into(),
-//!     ..TlsConfig::default()
-//! };
-//! let node = Node::builder().member_id("1").tls(files).start().await?;
+//! let node = Node::builder()
+//!     .member_id("1")
+//!     .credentials(Credentials::files("node1.pem", "node1.key"))
+//!     .start()
+//!     .await?;
 //! # Ok(())
 //! # }
 //! ```
 //!
 //! With TLS enabled, both peers authenticate before a connection carries any data. If your
-//! certificates come from a secret manager rather than files, pass them in [`TlsConfig::inline`].
+//! certificates come from a secret manager rather than files, use [`Credentials::pem`] and renew
+//! them with [`Node::set_credentials`]. To admit only some of a CA's certificates, see
+//! [`TlsConfig`].
 //!
 //! # Using Phalanx without tokio
 //!
@@ -133,7 +134,7 @@ pub use phalanx_node::{
 #[doc(inline)]
 pub use phalanx_protocol::membership::{LiveMember, LiveView, QuorumStatus};
 #[doc(inline)]
-pub use phalanx_trust::TlsConfig;
+pub use phalanx_trust::{Credentials, TlsConfig};
 
 #[cfg(feature = "messaging")]
 #[doc(inline)]
@@ -248,7 +249,7 @@ pub mod options {
     #[doc(inline)]
     pub use phalanx_node::transport::Transport;
     #[doc(inline)]
-    pub use phalanx_node::{DEFAULT_CLUSTER, DEFAULT_PORT, EVENTS_MAX, JoinTokenSource, TlsSource};
+    pub use phalanx_node::{DEFAULT_CLUSTER, DEFAULT_PORT, EVENTS_MAX, JoinTokenSource};
     #[doc(inline)]
     pub use phalanx_protocol::membership::{CertExpiryPolicy, DialBackPolicy};
 }
@@ -275,7 +276,7 @@ pub mod tls {
     pub use phalanx_node::transport::tls::parameters::TlsParameters;
     #[doc(inline)]
     pub use phalanx_trust::{
-        ClientAuth, HostnameVerification, InlinePem, KeyPermissionPolicy, KeyStore, Passphrase,
-        PeerIdentityConfig, Secret, SystemRoots,
+        ClientAuth, HostnameVerification, KeyPermissionPolicy, Passphrase, PeerIdentityConfig,
+        Secret, SystemRoots,
     };
 }

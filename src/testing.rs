@@ -86,12 +86,12 @@ pub async fn cluster(count: usize) -> Vec<Node> {
 /// Panics if `id` is not a valid member id.
 pub fn node(id: impl ToString) -> NodeBuilder {
     let id = id.to_string();
-    let certificate = CERTIFICATES.tls_config(&id);
+    let credentials = CERTIFICATES.credentials(&id);
     Node::builder()
         .member_id(&id)
         .bind("127.0.0.1:0")
         .membership(SwimConfig::local())
-        .tls(certificate.expect("the member id must be valid in a certificate"))
+        .credentials(credentials.expect("the member id must be valid in a certificate"))
 }
 
 /// Waits until every node in `nodes` sees all the others as alive.

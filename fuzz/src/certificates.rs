@@ -6,8 +6,8 @@ use std::sync::LazyLock;
 
 use phalanx_common::Timestamp;
 use phalanx_trust::{
-    Fingerprint, HostnameVerification, PeerClaims, PeerIdentityConfig, PeerRole, TlsContext,
-    TlsPem, certificates_from_pem, certificates_to_pem,
+    Fingerprint, PeerClaims, PeerIdentityConfig, PeerRole, TlsContext, TlsPem,
+    certificates_from_pem, certificates_to_pem,
 };
 use rcgen::{
     BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair, KeyUsagePurpose,
@@ -77,16 +77,15 @@ struct CertFixture {
 
 static FIXTURE: LazyLock<CertFixture> = LazyLock::new(|| {
     let [chain, key] = node_pem_files();
+    let mut identity = PeerIdentityConfig::default();
+    identity.common_name = vec!["node-{memberId}".to_owned()];
+    identity.dns = vec!["{memberId}.a.test".to_owned()];
+    identity.ip = vec!["10.0.0.1".to_owned()];
+    identity.uri = vec!["spiffe://a.test/{memberId}".to_owned()];
     let pem = TlsPem {
         certificate_chain: chain.as_bytes(),
         private_key: key.as_bytes(),
-        identity: PeerIdentityConfig {
-            common_name: vec![r"node-{memberId}".to_owned()],
-            dns: vec!["{memberId}.a.test".to_owned()],
-            ip: vec!["10.0.0.1".to_owned()],
-            uri: vec!["spiffe://a.test/{memberId}".to_owned()],
-            hostname_verification: HostnameVerification::Off,
-        },
+        identity,
         ..TlsPem::default()
     };
     // A time in 2030, well within rcgen's default validity of 1975 to 4096.

@@ -265,7 +265,7 @@ mod tests {
     use axum::http::HeaderName;
     use phalanx_config::{AdminTlsConfig, ClientCertConfig};
     use phalanx_node::JoinTokenSource;
-    use phalanx_trust::TlsConfig;
+    use phalanx_trust::Credentials;
 
     use super::DenyReason::{ForeignHost, ForeignOrigin, NoToken};
     use super::*;
@@ -352,7 +352,8 @@ mod tests {
             token: has_token.then(|| JoinTokenSource::Inline(TOKEN.into())),
             metrics_public,
             tls: Some(AdminTlsConfig {
-                trust: TlsConfig::default(),
+                credentials: Credentials::files("admin.pem", "admin.key"),
+                revoked_certificates: None,
                 clients: has_client_ca.then(|| ClientCertConfig {
                     authorities: "scrapers.pem".into(),
                     is_required: false,

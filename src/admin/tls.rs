@@ -14,7 +14,7 @@ use tokio::time::sleep;
 use phalanx_common::WithRemedy;
 use phalanx_config::{AdminTlsConfig, ClientCertConfig};
 use phalanx_node::{AdminHandle, ReloadTarget, wall_clock};
-use phalanx_trust::{CertLoadError, CertificateInfo, TlsConfig, TlsContext};
+use phalanx_trust::{CertLoadError, CertificateInfo, SystemRoots, TlsContext, TlsInputs};
 
 /// How often the files are checked for changes.
 pub(super) const POLL_INTERVAL: Duration = Duration::from_secs(2);
@@ -22,7 +22,7 @@ pub(super) const POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// The current server certificate, and what is needed to reload it.
 #[derive(Debug)]
 pub(super) struct AdminCertificate {
-    options: TlsConfig,
+    inputs: TlsInputs,
     clients: Option<ClientCertConfig>,
     files_hash: [u8; 32],
     /// The certificate's DNS names, IP addresses and common name.
@@ -40,11 +40,13 @@ impl AdminCertificate {
         tls: &AdminTlsConfig,
         warnings: &mut Vec<String>,
     ) -> Result<Self, CertLoadError> {
-        let options = tls.trust.clone();
+        let mut inputs = TlsInputs::new(tls.credentials.clone());
+        inputs.config.revoked_certificates = tls.revoked_certificates.clone();
+        inputs.config.system_roots = SystemRoots::Off;
         let now = wall_clock();
         let clients = tls.clients.clone();
-        watched_files(&options, clients.as_ref()).check_no_pipes()?;
-        let (trust, found) = TlsContext::load(&options, now)?;
+        watched_files(&inputs, clients.as_ref()).check_no_pipes()?;
+        let (trust, found) = TlsContext::load(&inputs, now)?;
         let server_config = build_server_config(&trust, clients.as_ref())?;
         for warning in found.iter().filter(|warning| !warning.is_about_peers()) {
             warnings.push(format!("management port: {warning}"));
@@ -55,9 +57,9 @@ impl AdminCertificate {
             .and_then(|leaf| CertificateInfo::of(leaf));
         Ok(Self {
             hosts: info.map(host_names).unwrap_or_default(),
-            files_hash: hash_files(&options, clients.as_ref()),
+            files_hash: hash_files(&inputs, clients.as_ref()),
             current: watch::Sender::new(server_config),
-            options,
+            inputs,
             clients,
         })
     }
@@ -73,10 +75,10 @@ impl AdminCertificate {
         let mut last_failure = None;
         loop {
             sleep(POLL_INTERVAL).await;
-            let options = self.options.clone();
+            let inputs = self.inputs.clone();
             let clients = self.clients.clone();
             // A stalled disk must not delay health checks.
-            let hashed = spawn_blocking(move || hash_files(&options, clients.as_ref())).await;
+            let hashed = spawn_blocking(move || hash_files(&inputs, clients.as_ref())).await;
             let Some(files_hash) = hashed
                 .ok()
                 .filter(|files_hash| self.files_hash != *files_hash)
@@ -84,7 +86,7 @@ impl AdminCertificate {
                 node.record_reload(ReloadTarget::ManagementCertificate, Ok(()));
                 continue;
             };
-            let loaded = TlsContext::load(&self.options, wall_clock()).and_then(|(trust, _)| {
+            let loaded = TlsContext::load(&self.inputs, wall_clock()).and_then(|(trust, _)| {
                 Ok((build_server_config(&trust, self.clients.as_ref())?, trust))
             });
             let result = loaded.as_ref().map(drop).map_err(|error| error as _);
@@ -132,14 +134,13 @@ fn build_server_config(
 }
 
 /// Hashes the files' contents to detect changes.
-fn hash_files(options: &TlsConfig, clients: Option<&ClientCertConfig>) -> [u8; 32] {
-    watched_files(options, clients).contents_sha256()
+fn hash_files(inputs: &TlsInputs, clients: Option<&ClientCertConfig>) -> [u8; 32] {
+    watched_files(inputs, clients).contents_sha256()
 }
 
 /// Returns the files to watch, which include the client CA file.
-fn watched_files(options: &TlsConfig, clients: Option<&ClientCertConfig>) -> TlsConfig {
-    TlsConfig {
-        trusted_certificates: clients.map(|clients| clients.authorities.clone()),
-        ..options.clone()
-    }
+fn watched_files(inputs: &TlsInputs, clients: Option<&ClientCertConfig>) -> TlsInputs {
+    let mut watched = inputs.clone();
+    watched.config.trusted_certificates = clients.map(|clients| clients.authorities.clone());
+    watched
 }

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use crate::schema::{SettingKey, table};
 use phalanx_node::JoinTokenSource;
-use phalanx_trust::TlsConfig;
+use phalanx_trust::Credentials;
 
 /// Configuration for the management port.
 ///
@@ -83,8 +83,10 @@ pub struct MetricsPort {
 /// TLS configuration for the management port. The files aren't opened until the server is bound.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AdminTlsConfig {
-    /// The server's certificate and private key files.
-    pub trust: TlsConfig,
+    /// The server's certificate and private key.
+    pub credentials: Credentials,
+    /// An optional revocation file, listing the client keys to refuse.
+    pub revoked_certificates: Option<PathBuf>,
     /// Lets clients read metrics by presenting a certificate instead of the token. If `None`,
     /// client certificates aren't requested.
     pub clients: Option<ClientCertConfig>,

@@ -8,11 +8,9 @@ use crate::schema::{Setting, SettingSpec, table};
 use crate::settings::ResolvedSettings;
 use crate::value::kind::is_wildcard;
 use phalanx_gossip::member::{MemberId, Role};
-use phalanx_node::{JoinTokenSource, NodeConfig, TlsSource};
+use phalanx_node::{JoinTokenSource, NodeConfig};
 use phalanx_protocol::membership::VOTERS_MAX;
-use phalanx_trust::{
-    ClientAuth, InlinePem, KeyStore, Passphrase, PeerIdentityConfig, SystemRoots, TlsConfig,
-};
+use phalanx_trust::{ClientAuth, Credentials, Passphrase, PemSource, TlsConfig};
 
 pub(super) fn node(role: Role, settings: &ResolvedSettings) -> NodeConfig {
     let has_tls = settings.get(&table::TLS_ENABLED);
@@ -40,7 +38,9 @@ pub(super) fn node(role: Role, settings: &ResolvedSettings) -> NodeConfig {
         udp: settings.get(&table::UDP_ENABLED),
         transport: settings.get(&table::TRANSPORT),
         quic_port: settings.get(&table::QUIC_PORT),
-        tls: has_tls.then(|| TlsSource::Files(Box::new(cluster_tls(settings)))),
+        credentials: credentials(settings).filter(|_| has_tls),
+        require_tls: has_tls,
+        tls: tls_rules(settings),
         reload_interval: settings.get(&table::RELOAD_INTERVAL),
         trust_overlap: settings.get(&table::TRUST_OVERLAP),
         handshake_timeout: settings.get(&table::HANDSHAKE_TIMEOUT),
@@ -104,43 +104,51 @@ fn numeric_id(number: usize) -> MemberId {
     MemberId::new(&number.to_string()).expect("a number should be a valid member id")
 }
 
-fn cluster_tls(settings: &ResolvedSettings) -> TlsConfig {
+/// Returns the cluster's chain and key, or `None` if either is missing.
+fn credentials(settings: &ResolvedSettings) -> Option<Credentials> {
+    if let Some(file) = settings.get(&table::KEY_STORE) {
+        let password = settings.get(&table::KEY_STORE_PASSWORD).unwrap_or_default();
+        return Some(Credentials::pkcs12(file, password.expose()));
+    }
+    let chain = match settings.get(&table::CERTIFICATE_CHAIN) {
+        Some(text) => PemSource::Inline(text.into()),
+        None => PemSource::File(settings.get(&table::CERTIFICATE_CHAIN_PATH)?),
+    };
+    let key = match settings.get(&table::PRIVATE_KEY) {
+        Some(text) => PemSource::Inline(text),
+        None => PemSource::File(settings.get(&table::PRIVATE_KEY_PATH)?),
+    };
     let password = settings
         .get(&table::PRIVATE_KEY_PASSWORD)
         .map(Passphrase::Literal);
     let password_file = settings
         .get(&table::PRIVATE_KEY_PASSWORD_FILE)
         .map(Passphrase::File);
+    let credentials = chain.with_key(key);
+    Some(match password_file.or(password) {
+        Some(passphrase) => credentials.with_passphrase(passphrase),
+        None => credentials,
+    })
+}
+
+fn tls_rules(settings: &ResolvedSettings) -> TlsConfig {
     let contacts = settings.get(&table::CONTACT_POINTS).into_iter();
-    TlsConfig {
-        certificate_chain: settings
-            .get(&table::CERTIFICATE_CHAIN_PATH)
-            .unwrap_or_default(),
-        private_key: settings.get(&table::PRIVATE_KEY_PATH).unwrap_or_default(),
-        inline: InlinePem {
-            certificate_chain: settings.get(&table::CERTIFICATE_CHAIN),
-            private_key: settings.get(&table::PRIVATE_KEY),
-        },
-        key_store: settings.get(&table::KEY_STORE).map(|file| KeyStore {
-            file,
-            password: settings.get(&table::KEY_STORE_PASSWORD).unwrap_or_default(),
-        }),
-        passphrase: password_file.or(password),
-        key_permissions: settings.get(&table::FILE_PERMISSIONS),
-        trusted_certificates: settings.get(&table::TRUSTED_CERTIFICATES_PATH),
-        revoked_certificates: settings.get(&table::REVOKED_CERTIFICATES_PATH),
-        system_roots: settings.get(&table::SYSTEM_ROOTS),
-        contact_hosts: contacts.map(|contact| contact.point.host).collect(),
-        peer_identity: PeerIdentityConfig {
-            common_name: settings.get(&table::PEER_COMMON_NAME),
-            dns: settings.get(&table::PEER_DNS),
-            ip: settings.get(&table::PEER_IP),
-            uri: settings.get(&table::PEER_URI),
-            hostname_verification: settings.get(&table::HOSTNAME_VERIFICATION),
-        },
-        client_auth: settings.get(&table::CLIENT_AUTH),
-        require_post_quantum: settings.get(&table::REQUIRE_POST_QUANTUM),
-    }
+    let mut tls = TlsConfig::default();
+    tls.key_permissions = settings.get(&table::FILE_PERMISSIONS);
+    tls.trusted_certificates = settings.get(&table::TRUSTED_CERTIFICATES_PATH);
+    tls.revoked_certificates = settings.get(&table::REVOKED_CERTIFICATES_PATH);
+    tls.system_roots = settings.get(&table::SYSTEM_ROOTS);
+    tls.contact_hosts = contacts.map(|contact| contact.point.host).collect();
+    tls.client_auth = settings.get(&table::CLIENT_AUTH);
+    tls.require_post_quantum = settings.get(&table::REQUIRE_POST_QUANTUM);
+
+    let identity = &mut tls.peer_identity;
+    identity.common_name = settings.get(&table::PEER_COMMON_NAME);
+    identity.dns = settings.get(&table::PEER_DNS);
+    identity.ip = settings.get(&table::PEER_IP);
+    identity.uri = settings.get(&table::PEER_URI);
+    identity.hostname_verification = settings.get(&table::HOSTNAME_VERIFICATION);
+    tls
 }
 
 /// Returns the management port's configuration, or `None` if both of its ports are disabled.
@@ -181,23 +189,6 @@ pub(super) fn admin_tls_trigger(settings: &ResolvedSettings) -> Option<&Setting>
 }
 
 fn admin_tls(settings: &ResolvedSettings) -> AdminTlsConfig {
-    let trust = TlsConfig {
-        certificate_chain: settings.get(&table::SSL_CERTIFICATE).unwrap_or_default(),
-        private_key: settings.get(&table::SSL_PRIVATE_KEY).unwrap_or_default(),
-        passphrase: settings
-            .get(&table::SSL_PRIVATE_KEY_PASSWORD)
-            .map(Passphrase::Literal),
-        key_store: settings.get(&table::SSL_KEY_STORE).map(|file| KeyStore {
-            file,
-            password: settings
-                .get(&table::SSL_KEY_STORE_PASSWORD)
-                .unwrap_or_default(),
-        }),
-        // The cluster's revocations apply to the management port too.
-        revoked_certificates: settings.get(&table::REVOKED_CERTIFICATES_PATH),
-        system_roots: SystemRoots::Off,
-        ..TlsConfig::default()
-    };
     let client_auth = settings.get(&table::SSL_CLIENT_AUTH);
     let clients = settings
         .get(&table::SSL_TRUST_CERTIFICATE)
@@ -206,5 +197,25 @@ fn admin_tls(settings: &ResolvedSettings) -> AdminTlsConfig {
             authorities,
             is_required: client_auth == ClientAuth::Required,
         });
-    AdminTlsConfig { trust, clients }
+    AdminTlsConfig {
+        credentials: admin_credentials(settings),
+        // The cluster's revocations apply to the management port too.
+        revoked_certificates: settings.get(&table::REVOKED_CERTIFICATES_PATH),
+        clients,
+    }
+}
+
+fn admin_credentials(settings: &ResolvedSettings) -> Credentials {
+    if let Some(file) = settings.get(&table::SSL_KEY_STORE) {
+        let password = settings.get(&table::SSL_KEY_STORE_PASSWORD);
+        return Credentials::pkcs12(file, password.unwrap_or_default().expose());
+    }
+    let credentials = Credentials::files(
+        settings.get(&table::SSL_CERTIFICATE).unwrap_or_default(),
+        settings.get(&table::SSL_PRIVATE_KEY).unwrap_or_default(),
+    );
+    match settings.get(&table::SSL_PRIVATE_KEY_PASSWORD) {
+        Some(password) => credentials.with_passphrase(Passphrase::Literal(password)),
+        None => credentials,
+    }
 }

@@ -116,6 +116,8 @@ pub(super) struct Diagnostics {
     pub(super) unknown: Vec<UnknownName>,
     /// Whether to treat all unknown names as errors.
     pub(super) denies_unknown: bool,
+    /// Whether the settings are for an application, which may supply credentials after loading.
+    pub(super) is_embedded: bool,
     /// Where a contact point with a join token was set, even if it was later overridden.
     pub(super) contact_token: Option<SettingSource>,
     /// Whether any setting specific to this role was found.

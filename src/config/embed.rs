@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use crate::diagnostic::ConfigError;
-use crate::load::{environment, load};
+use crate::load::{environment, load_embedded};
 use phalanx_gossip::member::Role;
 use phalanx_node::NodeBuilder;
 
@@ -12,6 +12,10 @@ use phalanx_node::NodeBuilder;
 /// `ZEEBE_…` environment variables override the YAML `file`, and later calls on the builder
 /// override both. Contact points and metadata are the exception: the builder adds them to the
 /// loaded values. Warnings, such as those about unknown settings, are logged with `tracing`.
+///
+/// The settings may enable TLS without naming a certificate, in which case the node won't start
+/// unless you call [`NodeBuilder::credentials`]. Loaded identity rules and revocations apply
+/// whichever credentials the node uses.
 ///
 /// The daemon's defaults apply, so a broker's member id is `0` unless you change it. The
 /// `management.server` settings are validated, but no management port is opened.
@@ -38,7 +42,7 @@ use phalanx_node::NodeBuilder;
 /// # }
 /// ```
 pub fn load_builder(role: Role, file: Option<&Path>) -> Result<NodeBuilder, ConfigError> {
-    let loaded = load(role, file, environment())?;
+    let loaded = load_embedded(role, file, environment())?;
     for warning in &loaded.warnings {
         tracing::warn!("{warning}");
     }

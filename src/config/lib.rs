@@ -38,7 +38,7 @@ mod value;
 pub use admin::{AdminConfig, AdminTlsConfig, ClientCertConfig, MetricsPort};
 pub use diagnostic::{ConfigError, Diagnostic};
 pub use embed::load_builder;
-pub use load::{LoadedConfig, environment, load, load_mappings, load_with_flags};
+pub use load::{LoadedConfig, environment, load, load_embedded, load_mappings, load_with_flags};
 pub use phalanx_gossip::member::{ContactPoint, ContactPointError, HostError};
 pub use phalanx_node::TrustOverlap;
 pub use reload::{ConfigReloadError, ConfigReloadOutcome, ReloadableConfig};

@@ -35,7 +35,7 @@ impl LoadedConfig {
     /// These aren't errors, since the configuration may be intended for another machine.
     #[must_use]
     pub fn missing_files(&self) -> Vec<Diagnostic> {
-        let has_tls = self.node.tls.is_some();
+        let has_tls = self.node.require_tls;
         let missing = |setting: &Setting| {
             let key = setting.key;
             let is_effective = has_tls || !key.needs_tls();
@@ -91,7 +91,33 @@ pub fn load_with_flags(
     environment: impl Iterator<Item = (String, String)>,
     flags: &[FlagValue],
 ) -> Result<LoadedConfig, ConfigError> {
-    let mut diagnostics = Diagnostics::default();
+    read_sources(section, file, environment, flags, Diagnostics::default())
+}
+
+/// Like [`load`], but for an application, which may supply the credentials afterwards.
+///
+/// # Errors
+///
+/// Fails like [`load`], except that TLS may be enabled without a chain and key.
+pub fn load_embedded(
+    section: Role,
+    file: Option<&Path>,
+    environment: impl Iterator<Item = (String, String)>,
+) -> Result<LoadedConfig, ConfigError> {
+    let diagnostics = Diagnostics {
+        is_embedded: true,
+        ..Diagnostics::default()
+    };
+    read_sources(section, file, environment, &[], diagnostics)
+}
+
+fn read_sources(
+    section: Role,
+    file: Option<&Path>,
+    environment: impl Iterator<Item = (String, String)>,
+    flags: &[FlagValue],
+    mut diagnostics: Diagnostics,
+) -> Result<LoadedConfig, ConfigError> {
     let variables = environment.collect();
     let from_file = match file {
         Some(file) => read_trees(section, file, &[&parse_file(file)?], &mut diagnostics),

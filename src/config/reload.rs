@@ -12,7 +12,7 @@ use crate::settings::ResolvedSettings;
 use crate::source::reader::FlagValue;
 use phalanx_common::Remedy;
 use phalanx_gossip::member::Role;
-use phalanx_node::TlsSource;
+use phalanx_node::tls_inputs;
 use phalanx_node::{AdminHandle, Node, ReloadError, ReloadOutcome, ReloadTarget, TrustOverlap};
 use phalanx_trust::Secret;
 
@@ -192,13 +192,13 @@ impl ReloadableConfig {
             let settings = needs_restart.join(", ");
             tracing::warn!(settings, "changed settings need a restart");
         }
-        let reloaded = match config.tls {
-            Some(TlsSource::Files(options)) => node.reload_tls_with(*options).await,
-            _ => node.reload_tls().await,
+        let reloaded = match tls_inputs(&config) {
+            Some(inputs) => AdminHandle::new(node).replace_tls(inputs).await,
+            None => node.reload_tls().await,
         };
         let mut trust = match reloaded {
-            Err(ReloadError::NoFiles) if has_new_contacts || needs_restart.is_empty() => None,
-            Err(ReloadError::NoFiles) => {
+            Err(ReloadError::TlsDisabled) if has_new_contacts || needs_restart.is_empty() => None,
+            Err(ReloadError::TlsDisabled) => {
                 return Err(ConfigReloadError::NeedsRestart(needs_restart.join(", ")));
             }
             reloaded => Some(reloaded?),

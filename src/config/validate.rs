@@ -13,7 +13,7 @@ use phalanx_node::transport::Transport;
 use phalanx_node::{JoinTokenSource, NodeConfig};
 use phalanx_protocol::crypto::JoinToken;
 use phalanx_protocol::membership::VOTERS_MAX;
-use phalanx_trust::{ClientAuth, Secret};
+use phalanx_trust::{ClientAuth, Secret, TlsConfig};
 
 /// Warns if only the other role has been configured.
 pub(super) fn check_sources(section: Role, diagnostics: &mut Diagnostics) {
@@ -58,7 +58,11 @@ pub(super) fn build_config(
     validator.other_access_control(&node);
     validator.metadata(&mut node);
     validator.intervals(&node);
-    validator.security(&node);
+    if node.require_tls {
+        validator.credentials();
+    } else {
+        validator.tls_disabled(&mut node);
+    }
     validator.quic_port(&node);
     if let Some(admin) = &admin {
         validator.management_tls();
@@ -192,7 +196,7 @@ impl<'a> ConfigValidator<'a> {
         let urls = self.settings.get(&table::CONTACT_POINTS);
         for (contact, (_, source)) in urls.iter().zip(&contacts.values) {
             let implies_tls = contact.scheme.map(|scheme| scheme == ContactScheme::Tls);
-            if implies_tls.is_some_and(|implies_tls| implies_tls != node.tls.is_some()) {
+            if implies_tls.is_some_and(|implies_tls| implies_tls != node.require_tls) {
                 let text = format!("the scheme in {contact} conflicts with {}", switch.key);
                 let remedy = "use tls:// only with TLS enabled and tcp:// only without it";
                 let error = Diagnostic::new(Some(contacts.key), source, text, remedy);
@@ -292,39 +296,52 @@ impl<'a> ConfigValidator<'a> {
         }
     }
 
-    /// Checks the cluster's TLS settings.
-    ///
-    /// With TLS enabled, the node needs a certificate and a key. With TLS disabled, settings that
-    /// require TLS cause errors, while settings that merely have no effect cause warnings.
-    fn security(&mut self, node: &NodeConfig) {
+    /// Reports settings that require TLS as errors, and those that merely have no effect without it
+    /// as warnings.
+    fn tls_disabled(&mut self, node: &mut NodeConfig) {
+        let switch = self.setting(&table::TLS_ENABLED).key;
+        if node.transport == Transport::Quic {
+            let text = format!("quic requires TLS, but {switch} is false");
+            self.error(
+                self.setting(&table::TRANSPORT),
+                text,
+                "enable TLS or use tcp",
+            );
+        }
+        let text = if self.diagnostics.is_embedded {
+            // The rules are kept, since they must apply if the application enables TLS.
+            format!("TLS is off unless the application enables it, because {switch} is false")
+        } else {
+            node.tls = TlsConfig::default();
+            format!("has no effect because {switch} is false")
+        };
+        for setting in self.settings.iter() {
+            let key = setting.key;
+            if key.needs_tls() && setting.values().ne(Setting::default_of(key).values()) {
+                self.warning(setting, &text, "set that to true if you want TLS");
+            }
+        }
+    }
+
+    /// Checks that a TLS node has a chain and a key, unless an application will supply both.
+    fn credentials(&mut self) {
+        let rows = [&table::CERTIFICATE_CHAIN_PATH, &table::PRIVATE_KEY_PATH];
+        let is_set = |row: &SettingSpec| self.setting(row).is_set();
+        let missing: Vec<_> = rows
+            .into_iter()
+            .filter(|row| !is_set(row) && !row.inline.is_some_and(is_set))
+            .collect();
+        let is_deferred = self.diagnostics.is_embedded && missing.len() == rows.len();
+        if is_deferred || is_set(&table::KEY_STORE) {
+            return;
+        }
         let switch = self.setting(&table::TLS_ENABLED);
-        if node.tls.is_none() {
-            if node.transport == Transport::Quic {
-                let text = format!("quic requires TLS, but {} is false", switch.key);
-                self.error(
-                    self.setting(&table::TRANSPORT),
-                    text,
-                    "enable TLS or use tcp",
-                );
-            }
-            for setting in self.settings.iter() {
-                let key = setting.key;
-                if key.needs_tls() && setting.values().ne(Setting::default_of(key).values()) {
-                    let text = format!("has no effect because {} is false", switch.key);
-                    self.warning(setting, text, "set that to true if you want TLS");
-                }
-            }
-        } else if !self.setting(&table::KEY_STORE).is_set() {
-            for row in [&table::CERTIFICATE_CHAIN_PATH, &table::PRIVATE_KEY_PATH] {
-                let path = self.setting(row);
-                let is_inline = row.inline.is_some_and(|row| self.setting(row).is_set());
-                // An invalid value has already been reported, so don't also report it as missing.
-                let is_wrong = |error: &Diagnostic| error.setting.is_some_and(|key| key.is(row));
-                let is_missing = !path.is_set() && !is_inline;
-                if is_missing && !self.diagnostics.errors.iter().any(is_wrong) {
-                    let text = format!("TLS is enabled, but {} is not set", path.key);
-                    self.error(switch, text, "point it to a PEM file or disable TLS");
-                }
+        for row in missing {
+            // An invalid value has already been reported, so don't also report it as missing.
+            let is_wrong = |error: &Diagnostic| error.setting.is_some_and(|key| key.is(row));
+            if !self.diagnostics.errors.iter().any(is_wrong) {
+                let text = format!("TLS is enabled, but {} is not set", self.setting(row).key);
+                self.error(switch, text, "point it to a PEM file or disable TLS");
             }
         }
     }

@@ -208,6 +208,8 @@ pub enum StartError {
         #[doc(hidden)]
         source: ConfigFieldError,
     },
+    /// The settings call for TLS, but the node was given no certificate and key.
+    MissingCredentials,
     /// A host name couldn't be resolved.
     #[non_exhaustive]
     Resolve {
@@ -244,6 +246,9 @@ impl fmt::Display for StartError {
             } => {
                 write!(f, "failed to resolve {field} `{host}`: ")?;
                 source
+            }
+            Self::MissingCredentials => {
+                return f.write_str("the settings require TLS, but this node has no credentials");
             }
             Self::Token(error) => error,
             Self::Tls(error) => error,
@@ -284,7 +289,7 @@ impl StartError {
             Self::BindQuic(_) => Some(ConfigField::QuicPort),
             Self::Invalid { field, .. } | Self::Resolve { field, .. } => Some(*field),
             Self::Token(_) => Some(ConfigField::Token),
-            Self::Entropy(_) | Self::Tls(_) => None,
+            Self::Entropy(_) | Self::MissingCredentials | Self::Tls(_) => None,
         }
     }
 
@@ -304,6 +309,10 @@ impl StartError {
                 }
                 _ => None,
             },
+            Self::MissingCredentials => Some(
+                "call `NodeBuilder::credentials`, or set security.enabled, certificateChainPath \
+                 and privateKeyPath",
+            ),
             Self::Resolve { .. } => Some("check DNS, or use an IP address"),
             Self::Token(error) => error.remedy(),
             Self::Tls(error) => return error.remedy(),
@@ -434,10 +443,9 @@ pub enum ReloadError {
         /// How many members would no longer be trusted.
         members: usize,
     },
-    /// There are no files to reload, because TLS is disabled or the node was given already loaded
-    /// certificates.
-    #[error("this node has no certificate files")]
-    NoFiles,
+    /// The node was started without TLS, which can't be enabled while it runs.
+    #[error("this node has no certificates because TLS is disabled")]
+    TlsDisabled,
     /// The node has stopped.
     #[error("the node has stopped")]
     NotRunning,
@@ -454,7 +462,7 @@ impl ReloadError {
                  the new ones, and avoid --no-overlap"
                     .to_owned(),
             ),
-            Self::NoFiles | Self::NotRunning => None,
+            Self::TlsDisabled | Self::NotRunning => None,
         }
     }
 }

@@ -65,8 +65,9 @@ pub use load::format::is_inline_pem_or_der;
 pub use load::input::{certificates_from_pem, read_certificates};
 pub use load::secret::Secret;
 pub use store::candidate_chain::CandidateChain;
+pub use store::credentials::{Credentials, PemSource};
 pub use store::options::{
-    ClientAuth, InlinePem, KeyPermissionPolicy, KeyStore, Passphrase, TlsConfig, TlsPem,
+    ClientAuth, KeyPermissionPolicy, Passphrase, TlsConfig, TlsInputs, TlsPem,
 };
 pub use store::system_roots::SystemRoots;
 pub use store::warning::TlsWarning;

@@ -7,7 +7,7 @@
 use std::error::Error;
 use std::time::Duration;
 
-use phalanx::{MemberChange, Node, TlsConfig};
+use phalanx::{Credentials, MemberChange, Node};
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
@@ -20,11 +20,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
         .bind("127.0.0.1:0")
         .contact_point(contact)
         .voters(["lean", "voter"])
-        .tls(TlsConfig {
-            certificate_chain: chain.into(),
-            private_key: key.into(),
-            ..TlsConfig::default()
-        })
+        .credentials(Credentials::files(chain, key))
         .start()
         .await?;
     node.joined().await?;

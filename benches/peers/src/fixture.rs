@@ -4,11 +4,9 @@ use std::num::NonZeroU32;
 use std::sync::Arc;
 use std::time::Duration;
 
-use phalanx::{MessagingConfig, Node};
-use phalanx_common::Timestamp;
+use phalanx::{Credentials, MessagingConfig, Node};
 use phalanx_gossip::member::{MemberId, MemberState};
 use phalanx_node::transport::Transport;
-use phalanx_trust::{ClientAuth, PeerIdentityConfig, TlsContext, TlsPem};
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
 use rustls::crypto::CryptoProvider;
 use rustls::crypto::aws_lc_rs::{self, cipher_suite};
@@ -98,7 +96,8 @@ impl BenchFixture {
                 .bind("127.0.0.1:0")
                 .messaging(messaging);
             if mode != TransportMode::Plain {
-                builder = builder.trust(self.tls_context()?);
+                let IssuedCert { chain, key } = self.issue(NODE_NAME)?;
+                builder = builder.credentials(Credentials::pem(chain, key));
             }
             if mode == TransportMode::Quic {
                 builder = builder.transport(Transport::Quic);
@@ -152,20 +151,6 @@ impl BenchFixture {
         config.alpn_protocols = vec![alpn.to_vec()];
         config.resumption = rustls::client::Resumption::disabled();
         Ok(config)
-    }
-
-    fn tls_context(&self) -> Result<TlsContext, BoxError> {
-        let issued = self.issue(NODE_NAME)?;
-        let pem = TlsPem {
-            certificate_chain: issued.chain.as_bytes(),
-            private_key: issued.key.as_bytes(),
-            trusted_certificates: None,
-            passphrase: None,
-            identity: PeerIdentityConfig::default(),
-            client_auth: ClientAuth::default(),
-            require_post_quantum: false,
-        };
-        Ok(TlsContext::from_pem(&pem, now())?.0)
     }
 
     fn issue(&self, name: &str) -> Result<IssuedCert, BoxError> {
@@ -226,15 +211,4 @@ fn provider() -> Arc<CryptoProvider> {
         ],
         ..aws_lc_rs::default_provider()
     })
-}
-
-#[expect(
-    clippy::disallowed_methods,
-    reason = "certificates are valid by the wall clock"
-)]
-fn now() -> Timestamp {
-    let since_epoch = std::time::SystemTime::now()
-        .duration_since(std::time::UNIX_EPOCH)
-        .expect("the clock should be past the Unix epoch");
-    Timestamp::ZERO + since_epoch
 }

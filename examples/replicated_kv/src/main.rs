@@ -32,7 +32,7 @@ use std::time::Duration;
 
 use openraft::{Config, EmptyNode, SnapshotPolicy};
 use phalanx::options::Transport;
-use phalanx::{Node, TlsConfig};
+use phalanx::{Credentials, Node};
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
@@ -123,11 +123,7 @@ async fn serve(options: &CliOptions<'_>) -> Result<(), BoxError> {
         .member_id(id)
         .bind(options["--bind"])
         .transport(transport)
-        .tls(TlsConfig {
-            certificate_chain: options["--chain"].into(),
-            private_key: options["--key"].into(),
-            ..TlsConfig::default()
-        });
+        .credentials(Credentials::files(options["--chain"], options["--key"]));
     for contact in options["--contacts"].split_terminator(',') {
         node = node.contact_point(contact);
     }

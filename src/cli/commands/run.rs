@@ -201,11 +201,11 @@ async fn start(
     let started = Node::start_with(config.clone(), Node::events).await;
     let (node, events) =
         started.map_err(|error| start_failure::from_start_error(&error, settings))?;
-    let tcp = match &config.tls {
+    let tcp = match &config.credentials {
         Some(_) => "TLS 1.3 on every connection",
         None => "plaintext (TLS is disabled)",
     };
-    let gossip = gossip_protection(config.udp, config.tls.is_some());
+    let gossip = gossip_protection(config.udp, config.credentials.is_some());
     tracing::info!(
         version = %env!("CARGO_PKG_VERSION"),
         member = %node.local().record().id,

@@ -123,7 +123,7 @@ fn variables_fill_in_bare_keys() {
         ("ZEEBE_BROKER_NETWORK_SECURITY_PRIVATEKEYPATH", "b"),
     ];
     let loaded = load_yaml(Role::Broker, yaml, &variables).unwrap();
-    assert!(loaded.node.tls.is_some() && loaded.warnings.is_empty());
+    assert!(loaded.node.credentials.is_some() && loaded.warnings.is_empty());
 }
 
 #[test]

@@ -27,7 +27,7 @@ use crate::transport::signed_identity;
 use phalanx_common::{Timestamp, UtcDateTime, WithRemedy};
 use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_protocol::membership::VerifiedIdentity;
-use phalanx_trust::{CertLoadError, TlsConfig, TlsContext, TlsWarning};
+use phalanx_trust::{CertLoadError, TlsContext, TlsInputs, TlsWarning};
 
 /// How long the files must stay unchanged before they are loaded.
 pub(crate) const DEBOUNCE_DELAY: Duration = Duration::from_secs(1);
@@ -44,8 +44,8 @@ const REMINDER_INTERVAL: Duration = Duration::from_secs(86_400);
 
 /// The background task that reloads certificates. See the [module documentation](self).
 pub(crate) struct CertReloader {
-    /// The current file paths and identity rules.
-    pub(crate) options: TlsConfig,
+    /// The current credentials and rules.
+    pub(crate) inputs: TlsInputs,
     /// A SHA-256 hash of the files' contents, taken just before they were last loaded.
     pub(crate) loaded: [u8; 32],
     pub(crate) last_failure: Option<ReloadFailure>,
@@ -109,7 +109,7 @@ impl CertReloader {
                 Some(request) = self.requests.recv() => return Some(Wakeup::Requested(request)),
                 () = sleep(delay) => {}
             }
-            let hash = self.hash_files(&self.options).await?;
+            let hash = self.hash_files(&self.inputs).await?;
             if hash == self.loaded {
                 return Some(Wakeup::FilesUnchanged);
             }
@@ -123,19 +123,20 @@ impl CertReloader {
 
     /// Carries out a request and passes the result to the driver.
     async fn reload(&mut self, request: ReloadRequest, results: &mpsc::Sender<TaskResult>) {
-        let has_settings = request.options.is_some();
-        let options = request
-            .options
-            .map_or_else(|| self.options.clone(), |options| *options);
-        let Some(hash) = self.hash_files(&options).await else {
+        let has_settings = request.edit.is_some();
+        let mut inputs = self.inputs.clone();
+        if let Some(edit) = request.edit {
+            edit(&mut inputs);
+        }
+        let Some(hash) = self.hash_files(&inputs).await else {
             return;
         };
-        let Some(result) = self.load(&options, request.overlap).await else {
+        let Some(result) = self.load(&inputs, request.overlap).await else {
             return;
         };
         match &result {
             Ok(()) => {
-                self.options = options;
+                self.inputs = inputs;
                 self.loaded = hash;
                 self.last_failure = None;
                 self.shared
@@ -146,7 +147,7 @@ impl CertReloader {
                 }
             }
             Err(error) => {
-                self.record_failure(error, &options, hash);
+                self.record_failure(error, &inputs, hash);
                 self.log_failure(error, hash, request.reply.is_some());
             }
         }
@@ -156,9 +157,9 @@ impl CertReloader {
     }
 
     /// Reports a failed reload as a problem with either the settings or the files.
-    fn record_failure(&self, error: &ReloadError, options: &TlsConfig, hash: [u8; 32]) {
+    fn record_failure(&self, error: &ReloadError, inputs: &TlsInputs, hash: [u8; 32]) {
         // Rejected settings are discarded, so polling the files can't clear that failure.
-        if *options != self.options {
+        if *inputs != self.inputs {
             self.shared
                 .record_reload(ReloadTarget::Configuration, Err(error));
         } else if hash != self.loaded || matches!(error, ReloadError::Load(_)) {
@@ -218,10 +219,10 @@ impl CertReloader {
     /// Loads the files and starts using them. Returns `None` if the runtime is shutting down.
     async fn load(
         &self,
-        options: &TlsConfig,
+        inputs: &TlsInputs,
         overlap: TrustOverlap,
     ) -> Option<Result<(), ReloadError>> {
-        let options = options.clone();
+        let inputs = inputs.clone();
         let shared = Arc::clone(&self.shared);
         let overlap = match overlap {
             TrustOverlap::Keep => self.overlap,
@@ -231,7 +232,7 @@ impl CertReloader {
         let now = self.clock.wall();
         let load = move || {
             let current = shared.tls().expect("only TLS nodes have certificate files");
-            let (files, warnings) = load_files(&options, &current, now)?;
+            let (files, warnings) = load_files(&inputs, &current, now)?;
             let files = clock.with_runtime(&files);
             for warning in warnings {
                 tracing::warn!("{warning}");
@@ -271,7 +272,7 @@ impl CertReloader {
     /// The warning is only logged when a new member is affected, or if `is_reminder` is set.
     async fn review(&self, results: &mpsc::Sender<TaskResult>, is_reminder: bool) {
         let shared = Arc::clone(&self.shared);
-        let file = self.options.ca_file().display().to_string();
+        let file = self.inputs.ca_location();
         let now = self.clock.wall();
         let review = move || {
             let rotation = shared.rotation().clone()?;
@@ -315,9 +316,9 @@ impl CertReloader {
         }
     }
 
-    async fn hash_files(&self, options: &TlsConfig) -> Option<[u8; 32]> {
-        let options = options.clone();
-        let contents = move || options.contents_sha256();
+    async fn hash_files(&self, inputs: &TlsInputs) -> Option<[u8; 32]> {
+        let inputs = inputs.clone();
+        let contents = move || inputs.contents_sha256();
         self.clock.runtime.run_blocking(contents).await
     }
 }
@@ -327,13 +328,13 @@ impl CertReloader {
 /// Certificates that were issued together also expire together. A node can remain a member after
 /// its certificate has expired, and must then still be able to revoke other certificates.
 fn load_files(
-    options: &TlsConfig,
+    inputs: &TlsInputs,
     current: &TlsContext,
     now: Timestamp,
 ) -> Result<(TlsContext, Vec<TlsWarning>), CertLoadError> {
-    TlsContext::load(options, now).or_else(|error| {
+    TlsContext::load(inputs, now).or_else(|error| {
         if now > current.not_after()
-            && let Ok((files, mut warnings)) = TlsContext::load(options, current.not_after())
+            && let Ok((files, mut warnings)) = TlsContext::load(inputs, current.not_after())
             && files.leaf_sha256() == current.leaf_sha256()
         {
             // Warnings about dates would describe the past.

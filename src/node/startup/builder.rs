@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use crate::api::node::Node;
-use crate::config::{NodeConfig, TlsSource, trimmed_elements};
+use crate::config::{NodeConfig, trimmed_elements};
 use crate::error::{ConfigField, ConfigFieldError, StartError};
 #[cfg(feature = "messaging")]
 use crate::messaging::MessagingConfig;
@@ -12,7 +12,7 @@ use crate::security::join_token::JoinTokenSource;
 use crate::transport::Transport;
 use phalanx_gossip::member::{ContactPointError, MemberId, Role};
 use phalanx_gossip::swim::SwimConfig;
-use phalanx_trust::{Secret, TlsConfig, TlsContext};
+use phalanx_trust::{Credentials, Secret};
 
 /// Configures and starts a node.
 ///
@@ -283,26 +283,25 @@ impl NodeBuilder {
         self
     }
 
-    /// Enables TLS on all connections, using the given certificates and key.
+    /// Enables TLS on all connections, using the given certificate chain and key.
     ///
-    /// Every other node in the cluster must enable TLS too.
+    /// Every other node in the cluster must enable TLS too. This replaces any earlier credentials
+    /// but keeps the rules in [`NodeConfig::tls`], including those loaded from the operator's
+    /// settings.
     ///
     /// # Examples
     ///
     /// ```
-    /// # mod phalanx { pub use phalanx_node::*; pub use phalanx_trust::TlsConfig; }
+    /// # mod phalanx { pub use phalanx_node::*; pub use phalanx_trust::Credentials; }
     /// # async fn example(builder: phalanx::NodeBuilder) -> Result<(), Box<dyn std::error::Error>> {
-    /// let builder = builder.tls(phalanx::TlsConfig {
-    ///     certificate_chain: "node1.pem".into(),
-    ///     private_key: "node1.key".into(),
-    ///     ..Default::default()
-    /// });
+    /// let builder = builder.credentials(phalanx::Credentials::files("node1.pem", "node1.key"));
     /// # Ok(())
     /// # }
     /// # phalanx_node::doctest::with_builder(example);
     /// ```
-    pub fn tls(mut self, files: TlsConfig) -> Self {
-        self.config.tls = Some(TlsSource::Files(Box::new(files)));
+    #[doc(alias = "tls")]
+    pub fn credentials(mut self, credentials: Credentials) -> Self {
+        self.config.credentials = Some(credentials);
         self
     }
 
@@ -313,13 +312,9 @@ impl NodeBuilder {
         self
     }
 
-    /// Enables TLS with an already loaded context, for use in tests.
-    ///
-    /// To pass PEM strings from an application, use [`NodeBuilder::tls`] with
-    /// [`TlsConfig::inline`].
-    #[doc(hidden)]
-    pub fn trust(mut self, trust: TlsContext) -> Self {
-        self.config.tls = Some(TlsSource::Loaded(trust));
+    /// Changes settings that have no builder method of their own.
+    pub fn configure(mut self, change: impl FnOnce(&mut NodeConfig)) -> Self {
+        change(&mut self.config);
         self
     }
 

@@ -11,7 +11,7 @@ use tokio::time::sleep;
 
 use super::builder::NodeBuilder;
 use crate::api::node::Node;
-use crate::config::{NodeConfig, TlsSource, membership_options};
+use crate::config::{NodeConfig, membership_options, tls_inputs};
 use crate::driver::address::{AddressWatcher, Rule};
 use crate::driver::cert_reload::{CertReloader, DEBOUNCE_DELAY, REQUESTS_MAX};
 use crate::driver::tasks::DialConfig;
@@ -46,7 +46,7 @@ impl Node {
     /// Returns a builder for configuring and starting a node.
     ///
     /// By default, the node listens on all IPv4 addresses without TLS, so anyone who can reach it
-    /// can join. It logs a warning about this unless you call [`NodeBuilder::tls`] or
+    /// can join. It logs a warning about this unless you call [`NodeBuilder::credentials`] or
     /// [`NodeBuilder::explicit_plaintext`].
     ///
     /// # Examples
@@ -142,7 +142,7 @@ impl NodeConfig {
 pub(crate) struct BoundSockets {
     pub(crate) clock: NodeClock,
     pub(crate) tls: Option<TlsContext>,
-    /// The SHA-256 hash of the certificate files' contents, if they were loaded from files.
+    /// The SHA-256 hash of the certificate files' contents, if TLS is enabled.
     pub(crate) files_sha256: Option<[u8; 32]>,
     pub(crate) seed: RngSeed,
     pub(crate) listener: ClusterListener,
@@ -250,7 +250,7 @@ pub(crate) fn assemble(config: &NodeConfig, resources: BoundSockets) -> (Node, D
     let cluster_size = config.cluster_size.max(config.ready_members);
     let reload_interval = config.reload_interval;
     let trust_overlap = config.trust_overlap;
-    let files = config.tls_config().cloned();
+    let files = tls_inputs(config);
     let token = config.token.clone();
     let BoundSockets {
         clock,
@@ -311,8 +311,8 @@ pub(crate) fn assemble(config: &NodeConfig, resources: BoundSockets) -> (Node, D
     *shared.rotation() = tls.map(CertRotation::new);
     let reloader = files
         .zip(files_sha256)
-        .map(|(options, loaded)| CertReloader {
-            options,
+        .map(|(inputs, loaded)| CertReloader {
+            inputs,
             loaded,
             last_failure: None,
             interval: reload_interval,
@@ -388,15 +388,13 @@ async fn load_tls(
     clock: &NodeClock,
     warnings: &mut Vec<String>,
 ) -> Result<(Option<TlsContext>, Option<[u8; 32]>), StartError> {
-    let files = match &config.tls {
-        None => return Ok((None, None)),
-        Some(TlsSource::Loaded(tls)) => return Ok((Some(clock.with_runtime(tls)), None)),
-        Some(TlsSource::Files(files)) => files,
+    let Some(files) = tls_inputs(config) else {
+        return Ok((None, None));
     };
     files.check_no_pipes()?;
     let (tls, tls_warnings, contents) = loop {
         let contents = files.contents_sha256();
-        match TlsContext::load(files, clock.wall()) {
+        match TlsContext::load(&files, clock.wall()) {
             Ok((tls, warnings)) => break (tls, warnings, contents),
             // The files may be in the middle of being replaced, one at a time.
             Err(error) if matches!(error.kind, CertLoadErrorKind::KeyMismatch { .. }) => {
@@ -410,7 +408,7 @@ async fn load_tls(
     };
     tls.check_not_revoked().map_err(CertLoadError::unusable)?;
     warnings.extend(tls_warnings.iter().map(ToString::to_string));
-    if !files.peer_identity.binds_ids() {
+    if !files.binds_ids() {
         tracing::info!("any trusted peer can claim a free id; see peerIdentity");
     }
     Ok((Some(clock.with_runtime(&tls)), Some(contents)))

@@ -12,7 +12,7 @@ use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_protocol::membership::{
     BarrierOutcome, ConnectivityCheckError, Membership, PeerCheckReport, PropagationBarrier,
 };
-use phalanx_trust::TlsConfig;
+use phalanx_trust::TlsInputs;
 
 pub(crate) enum DriverCommand {
     /// Stop without notifying other members.
@@ -92,11 +92,14 @@ pub enum TrustOverlap {
     Skip,
 }
 
+/// Changes part of the current TLS inputs, so that a caller can't discard the rest by accident.
+pub(crate) type TlsEdit = Box<dyn FnOnce(&mut TlsInputs) + Send>;
+
 /// A request to reload the certificate files immediately.
 #[derive(Default)]
 pub(crate) struct ReloadRequest {
-    /// New settings to switch to, provided they are valid.
-    pub(crate) options: Option<Box<TlsConfig>>,
+    /// A change to the credentials or rules, which is discarded if the reload fails.
+    pub(crate) edit: Option<TlsEdit>,
     pub(crate) overlap: TrustOverlap,
     /// Where to send the outcome, if a caller is waiting for it.
     pub(crate) reply: Option<ReloadReplySender>,

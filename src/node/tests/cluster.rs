@@ -14,7 +14,7 @@ use phalanx_gossip::member::{Generation, MemberRecord, MemberState};
 use phalanx_gossip::swim::Member;
 use phalanx_protocol::membership::{LiveView, SwimConfig};
 use phalanx_test_support::{TestCa, TestCertificate};
-use phalanx_trust::{ClientAuth, TlsContext, TlsPem};
+use phalanx_trust::{ClientAuth, Credentials, TlsContext, TlsInputs};
 
 pub(super) const SIZE: usize = 3;
 /// A generous timeout for steps that take milliseconds on an idle machine.
@@ -36,20 +36,23 @@ fn patient_membership() -> SwimConfig {
     }
 }
 
-pub(super) fn issue(ca: &TestCa, name: &str) -> TlsContext {
+/// Like [`builder`], but for a TLS node that requests client certificates.
+pub(super) fn tls_builder(id: impl ToString, credentials: Credentials) -> NodeBuilder {
+    builder(id)
+        .credentials(credentials)
+        .configure(|config| config.tls.client_auth = ClientAuth::Optional)
+}
+
+pub(super) fn issue(ca: &TestCa, name: &str) -> Credentials {
     let TestCertificate { chain, key, .. } = ca.issue(name);
-    tls_context(&chain, &key)
+    Credentials::pem(chain, key)
 }
 
 /// Returns a TLS context that requests client certificates.
-pub(super) fn tls_context(chain: &str, key: &str) -> TlsContext {
-    let pem = TlsPem {
-        certificate_chain: chain.as_bytes(),
-        private_key: key.as_bytes(),
-        client_auth: ClientAuth::Optional,
-        ..TlsPem::default()
-    };
-    TlsContext::from_pem(&pem, wall_clock()).unwrap().0
+pub(super) fn tls_context(credentials: Credentials) -> TlsContext {
+    let mut inputs = TlsInputs::new(credentials);
+    inputs.config.client_auth = ClientAuth::Optional;
+    TlsContext::load(&inputs, wall_clock()).unwrap().0
 }
 
 /// Three members, each behind a proxy.
@@ -58,7 +61,7 @@ pub(super) struct ProxiedCluster {
     pub(super) nodes: Vec<Node>,
     pub(super) proxies: Vec<Arc<CapturingProxy>>,
     /// Each node's certificate, which it keeps across restarts.
-    tls_contexts: Vec<TlsContext>,
+    credentials: Vec<Credentials>,
     udp: bool,
 }
 
@@ -75,7 +78,7 @@ impl ProxiedCluster {
     pub(super) async fn form_with(udp: bool) -> Self {
         let ca = TestCa::new("cluster");
         let mut cluster = Self {
-            tls_contexts: (0..SIZE).map(|index| issue(&ca, &name(index))).collect(),
+            credentials: (0..SIZE).map(|index| issue(&ca, &name(index))).collect(),
             ca,
             nodes: Vec::new(),
             proxies: Vec::new(),
@@ -102,11 +105,10 @@ impl ProxiedCluster {
 
     async fn start(&self, index: usize) -> Node {
         let proxy = &self.proxies[index];
-        let builder = builder(index)
+        let builder = tls_builder(index, self.credentials[index].clone())
             .bind(proxy.node_addr.to_string())
             .advertise(proxy.addr.to_string())
             .contact_point(self.proxies[0].addr)
-            .trust(self.tls_contexts[index].clone())
             .udp(self.udp);
         builder.start().await.unwrap()
     }

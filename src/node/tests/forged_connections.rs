@@ -16,7 +16,7 @@ use tokio::net::{TcpSocket, TcpStream};
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 
-use super::cluster::issue;
+use super::cluster::{issue, tls_context};
 use super::forged_datagrams::DatagramForger;
 use crate::DEFAULT_CLUSTER;
 use phalanx_gossip::member::{ClusterOrigin, IdentityDigest, ProtocolRange};
@@ -67,7 +67,7 @@ impl FrameForger {
         roots.add(ca.unwrap()).unwrap();
         let TestCertificate { leaf, key, .. } = TestCertificate::self_signed(b"forger");
         Self {
-            own: issue(&TestCa::new("intruder"), "node-0"),
+            own: tls_context(issue(&TestCa::new("intruder"), "node-0")),
             certificate: CertificateDer::from_pem_slice(leaf.as_bytes()).unwrap(),
             key: PrivatePkcs8KeyDer::from_pem_slice(key.as_bytes()).unwrap(),
             roots: Arc::new(roots),

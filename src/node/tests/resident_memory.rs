@@ -17,7 +17,7 @@ use tokio::sync::mpsc;
 use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::{sleep, timeout};
 
-use super::cluster::{self, TEST_TIMEOUT, issue, tls_context, wait_until};
+use super::cluster::{self, TEST_TIMEOUT, issue, wait_until};
 use crate::messaging::MessagingState;
 use crate::messaging::connection::MessageIo;
 use crate::transport::handshake::BoxedStream;
@@ -30,7 +30,7 @@ use phalanx_messages::wire::{
 };
 use phalanx_protocol::membership::MESSAGE_LINKS_MAX;
 use phalanx_test_support::{TestCa, TestCertificate, child_test};
-use phalanx_trust::TlsContext;
+use phalanx_trust::Credentials;
 
 /// How far the victim's memory may grow across all of the attacker's connections, each of which has
 /// an 8 MiB request window.
@@ -76,7 +76,7 @@ async fn pending_request_headers_keep_resident_memory_bounded() {
 /// the victim announced.
 async fn run_attack(frames_for: fn(&SessionSettings) -> AttackFrames) {
     if let (Ok(chain), Ok(key)) = (env::var(CHAIN_VARIABLE), env::var(KEY_VARIABLE)) {
-        return run_victim(tls_context(&chain, &key)).await;
+        return run_victim(Credentials::pem(chain, key)).await;
     }
     let ca = TestCa::new("cluster");
     let victim = VictimProcess::spawn(&ca);
@@ -125,8 +125,8 @@ async fn run_attack(frames_for: fn(&SessionSettings) -> AttackFrames) {
 }
 
 /// Uses long timeouts, so that a busy machine doesn't stall or close any connections.
-fn builder(id: &str, tls: TlsContext) -> NodeBuilder {
-    cluster::builder(id).trust(tls).messaging(MessagingConfig {
+fn builder(id: &str, tls: Credentials) -> NodeBuilder {
+    cluster::tls_builder(id, tls).messaging(MessagingConfig {
         heartbeat_interval: 4 * TEST_TIMEOUT,
         heartbeat_timeout: 5 * TEST_TIMEOUT,
         idle_timeout: 5 * TEST_TIMEOUT,
@@ -144,7 +144,7 @@ fn longest_subject() -> String {
 }
 
 /// Runs the victim until its standard input closes, which happens when the parent exits.
-async fn run_victim(tls: TlsContext) {
+async fn run_victim(tls: Credentials) {
     let node = builder(victim_id().as_str(), tls).start().await.unwrap();
     let messenger = node.messenger();
     let _echo = messenger.handle("echo", async |request: Request| request.into_payload());

@@ -9,7 +9,7 @@ use tokio::net::TcpSocket;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
-use super::cluster::{builder, issue, wait_until};
+use super::cluster::{builder, issue, tls_builder, tls_context, wait_until};
 use crate::runtime::system::SystemRuntime;
 use crate::transport::TransportSecurity;
 use crate::transport::handshake;
@@ -18,7 +18,7 @@ use phalanx_gossip::member::MemberState;
 use phalanx_gossip::wire::frame::FRAME_MAGIC;
 use phalanx_protocol::membership::SwimConfig;
 use phalanx_test_support::TestCa;
-use phalanx_trust::TlsContext;
+use phalanx_trust::Credentials;
 
 /// How many addresses the attackers use, and how many connections each one holds.
 const SOURCES: u8 = 64;
@@ -52,13 +52,14 @@ fn flood(target: SocketAddr, bytes: &'static [u8]) -> JoinSet<()> {
     attackers
 }
 
-async fn start(trust: Option<&TlsContext>, id: &str, contact: Option<SocketAddr>) -> Node {
-    let mut builder = builder(id).membership(SwimConfig::lan());
+async fn start(credentials: Option<&Credentials>, id: &str, contact: Option<SocketAddr>) -> Node {
+    let builder = match credentials {
+        Some(credentials) => tls_builder(id, credentials.clone()),
+        None => builder(id),
+    };
+    let mut builder = builder.membership(SwimConfig::lan());
     if let Some(contact) = contact {
         builder = builder.contact_point(contact);
-    }
-    if let Some(trust) = trust {
-        builder = builder.trust(trust.clone());
     }
     let mut config = builder.config().unwrap();
     config.handshake_timeout = HANDSHAKE_TIMEOUT;
@@ -128,7 +129,7 @@ async fn concurrent_handshakes_from_one_address_succeed() {
     let ca = TestCa::new("company");
     let node = start(Some(&issue(&ca, "0")), "0", None).await;
     let target = node.local().record().addr;
-    let security = TransportSecurity::Tls(issue(&ca, "1"));
+    let security = TransportSecurity::Tls(tls_context(issue(&ca, "1")));
     let mut dials = JoinSet::new();
     for _ in 0..60 {
         let security = security.clone();

@@ -46,7 +46,7 @@ use crate::model::rng::SimRng;
 use crate::scenario::{RunPlan, TimelineEntry};
 use phalanx_gossip::member::MemberId;
 use phalanx_node::{Node, NodeBuilder};
-use phalanx_trust::{InlinePem, SystemRoots, TlsConfig};
+use phalanx_trust::{Credentials, SystemRoots};
 use processes::TestbedProcesses;
 use sockets::{SharedNet, SimRuntime};
 
@@ -140,18 +140,11 @@ impl Testbed {
         let node = self.host(&id);
         let net = self.network.lock();
         let NodeCertificate { chain, key } = net.certificate(node);
-        let trust = TlsConfig {
-            inline: InlinePem {
-                certificate_chain: Some(chain.clone()),
-                private_key: Some(key.as_str().into()),
-            },
-            system_roots: SystemRoots::Off,
-            ..TlsConfig::default()
-        };
         let builder = Node::builder()
             .member_id(id)
             .bind(net.addr(node))
-            .tls(trust)
+            .credentials(Credentials::pem(chain, key.as_str()))
+            .configure(|config| config.tls.system_roots = SystemRoots::Off)
             .runtime(Arc::new(SimRuntime(self.network.clone(), node)));
         net.nodes()
             .filter(|other| *other != node)

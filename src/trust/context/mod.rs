@@ -14,9 +14,10 @@ use rustls::{ClientConfig, ServerConfig};
 use crate::load::error::{CertLoadError, CertLoadErrorKind, CertSource};
 use crate::load::input::LoadedPem;
 use crate::store::candidate_chain::CandidateChain;
-use crate::store::credentials::NodeCredentials;
+use crate::store::credentials::CredentialPems;
 use crate::store::lint;
-use crate::store::options::{ClientAuth, Passphrase, TlsConfig, TlsPem};
+use crate::store::node_credentials::NodeCredentials;
+use crate::store::options::{ClientAuth, TlsConfig, TlsInputs, TlsPem};
 use crate::store::system_roots::{SystemRoots, SystemRootsSelector};
 use crate::store::warning::TlsWarning;
 use crate::tls::config::{self, PeerVerifier, TlsTransport};
@@ -70,21 +71,21 @@ impl TlsContext {
     /// Returns a [`CertLoadError`] for the first input that is missing, unreadable, invalid,
     /// expired or inconsistent with another input.
     pub fn load(
-        options: &TlsConfig,
+        inputs: &TlsInputs,
         now: Timestamp,
     ) -> Result<(Self, Vec<TlsWarning>), CertLoadError> {
+        let options = &inputs.config;
         let trusted = options
             .trusted_certificates
             .as_ref()
             .map(|file| LoadedPem::read(CertSource::TrustedCertificates, file));
-        let (chain, key) = options.credentials()?;
+        let own = inputs.credentials.read()?;
         let revoked = options
             .revoked_certificates
             .as_ref()
             .map(|file| LoadedPem::read(CertSource::RevokedCertificates, file));
         let inputs = LoadedPems {
-            chain,
-            key,
+            own,
             trusted: trusted.transpose()?,
             revoked: revoked.transpose()?,
         };
@@ -107,8 +108,11 @@ impl TlsContext {
     ) -> Result<(Self, Vec<TlsWarning>), CertLoadError> {
         let trusted = pem.trusted_certificates;
         let inputs = LoadedPems {
-            chain: LoadedPem::from_bytes(CertSource::CertificateChain, pem.certificate_chain),
-            key: LoadedPem::from_bytes(CertSource::PrivateKey, pem.private_key),
+            own: CredentialPems {
+                chain: LoadedPem::from_bytes(CertSource::CertificateChain, pem.certificate_chain),
+                key: LoadedPem::from_bytes(CertSource::PrivateKey, pem.private_key),
+                passphrase: pem.passphrase.map(Into::into),
+            },
             trusted: trusted
                 .map(|bytes| LoadedPem::from_bytes(CertSource::TrustedCertificates, bytes)),
             revoked: None,
@@ -118,7 +122,6 @@ impl TlsContext {
             peer_identity: pem.identity.clone(),
             client_auth: pem.client_auth,
             require_post_quantum: pem.require_post_quantum,
-            passphrase: pem.passphrase.map(|text| Passphrase::Literal(text.into())),
             ..TlsConfig::default()
         };
         Self::new(&inputs, &options, now)
@@ -134,12 +137,12 @@ impl TlsContext {
                 let problem = CertLoadErrorKind::BadRule { rule, cause };
                 CertLoadError::new(CertSource::PeerIdentity(kind), problem)
             })?;
-        let passphrase = options.passphrase()?;
-        let read = NodeCredentials::read(&inputs.chain, &inputs.key, passphrase.as_ref(), now)?;
+        let own = &inputs.own;
+        let read = NodeCredentials::read(&own.chain, &own.key, own.passphrase.as_ref(), now)?;
         let (credentials, chain) = read;
         if options.client_auth != ClientAuth::None {
             let cause = path::check_end_entity(credentials.leaf(), PeerRole::Client, now);
-            cause.map_err(|cause| inputs.chain.error(CertLoadErrorKind::Unusable(cause)))?;
+            cause.map_err(|cause| own.chain.error(CertLoadErrorKind::Unusable(cause)))?;
         }
         let trusted = inputs
             .trusted
@@ -147,7 +150,7 @@ impl TlsContext {
             .map(LoadedPem::certificates)
             .transpose()?;
         let mut warnings = Vec::new();
-        warnings.extend(options.check_key_permissions(&inputs.key)?);
+        warnings.extend(options.check_key_permissions(&own.key)?);
         let contact_hosts: Vec<_> = options
             .contact_hosts
             .iter()
@@ -174,7 +177,7 @@ impl TlsContext {
             warnings.extend(revocation_warnings);
         }
         lint::check_supported(&truststore, credentials.leaf(), now)
-            .map_err(|cause| inputs.chain.error(CertLoadErrorKind::Unusable(cause)))?;
+            .map_err(|cause| own.chain.error(CertLoadErrorKind::Unusable(cause)))?;
         warnings.extend(lint::own_ca_warning(credentials.leaf()));
         warnings.extend(lint::bypassed_issuer_warnings(&truststore));
         warnings.extend(lint::development_warning(&truststore));
@@ -634,8 +637,7 @@ impl fmt::Debug for TlsContext {
 }
 
 struct LoadedPems {
-    chain: LoadedPem,
-    key: LoadedPem,
+    own: CredentialPems,
     trusted: Option<LoadedPem>,
     revoked: Option<LoadedPem>,
 }

@@ -16,7 +16,7 @@ use super::{IssueError, NodeCertRequest, NodeKey, key};
 use crate::load::error::CertSource;
 use crate::load::input::LoadedPem;
 use crate::load::secret::Secret;
-use crate::store::credentials::read_pair;
+use crate::store::node_credentials::read_pair;
 use crate::store::options::Passphrase;
 use crate::verify::anchor_origin::AnchorOrigin;
 use crate::verify::identity::{IdentityRules, PeerClaims};

@@ -10,7 +10,7 @@ use std::time::Duration;
 use super::{
     Ca, CaRequest, FileBatch, IssueError, IssuedCertificate, NodeCertRequest, NodeKey, self_signed,
 };
-use crate::store::options::{InlinePem, TlsConfig};
+use crate::store::credentials::Credentials;
 use crate::x509::certificate::DEV_ORGANIZATION;
 use phalanx_common::Timestamp;
 
@@ -56,22 +56,17 @@ impl DevCertificates {
         Ok(Self { ca, lifetime, now })
     }
 
-    /// Issues a certificate and key in memory, returning a config you can pass to the node builder.
+    /// Issues a certificate and key in memory.
     ///
     /// The certificate covers the same hosts as those from [`DevCertificates::write_node`].
     ///
     /// # Errors
     ///
     /// Returns an [`IssueError`] if the certificate can't be issued.
-    pub fn tls_config(&self, name: &str) -> Result<TlsConfig, IssueError> {
+    pub fn credentials(&self, name: &str) -> Result<Credentials, IssueError> {
         let issued = self.issue(name)?;
-        Ok(TlsConfig {
-            inline: InlinePem {
-                certificate_chain: Some(issued.chain_pem),
-                private_key: issued.key_pem.map(|key| key.as_str().into()),
-            },
-            ..TlsConfig::default()
-        })
+        let key = issued.key_pem.expect("the CA generated the key");
+        Ok(Credentials::pem(issued.chain_pem, key.as_str()))
     }
 
     /// Issues a certificate and writes `NAME.pem` and `NAME.key` to `directory`, creating it if
@@ -169,17 +164,13 @@ mod tests {
     use rustls::pki_types::ServerName;
 
     use super::*;
-    use crate::{AnchorOrigin, PeerRole, TlsConfig, TlsContext, TlsWarning};
+    use crate::{AnchorOrigin, PeerRole, TlsContext, TlsInputs, TlsWarning};
 
     const NOW: Timestamp = Timestamp::from_secs(1_767_225_600);
 
     /// Loads the files, asserting that they trigger the development warning.
     fn load(node: DevNodeFiles) -> TlsContext {
-        let options = TlsConfig {
-            certificate_chain: node.certificate_chain,
-            private_key: node.private_key,
-            ..TlsConfig::default()
-        };
+        let options = TlsInputs::new(Credentials::files(node.certificate_chain, node.private_key));
         let (context, warnings) = TlsContext::load(&options, NOW).unwrap();
         assert!(
             matches!(&warnings[..], [TlsWarning::ForDevelopment { .. }]),

@@ -4,8 +4,8 @@ use std::fmt;
 
 use rustls::pki_types::CertificateDer;
 
-use super::credentials::presented_chain;
 use super::lint::check_supported;
+use super::node_credentials::presented_chain;
 use crate::load::error::{CertLoadError, CertLoadErrorKind, CertSource};
 use crate::load::input::LoadedPem;
 use crate::verify::error::VerifyError;

@@ -1,157 +1,183 @@
-//! The node's own certificate chain and private key.
-//!
-//! Since the chain file doubles as a truststore, it may contain certificates unrelated to the
-//! node's own. The node presents only its own certificate and the CAs above it.
+//! Where a node's certificate chain and private key come from.
 
-use std::fmt;
-use std::sync::Arc;
+use std::path::{Path, PathBuf};
 
-use rustls::pki_types::CertificateDer;
-use rustls::sign::{CertifiedKey, SigningKey};
-
-use crate::load::error::{CertLoadError, CertLoadErrorKind};
+use super::options::Passphrase;
+use crate::load::error::{CertLoadError, CertSource};
 use crate::load::input::LoadedPem;
-use crate::load::key;
 use crate::load::secret::Secret;
-use crate::verify::path::check_end_entity;
-use crate::verify::truststore::is_self_signed;
-use crate::x509::certificate::ParsedCertificate;
-use crate::x509::peer_role::PeerRole;
-use crate::x509::signature::{self, belongs_to};
-use phalanx_common::Timestamp;
 
-/// The certificate and key that a node authenticates with.
-#[derive(Clone)]
-pub(crate) struct NodeCredentials {
-    leaf: ParsedCertificate,
-    path: Vec<CertificateDer<'static>>,
-    /// The key and the chain sent in handshakes: `path`, followed by the next chain during a
-    /// rotation.
-    certified: Arc<CertifiedKey>,
+/// A node's certificate chain and private key.
+///
+/// The chain starts with the node's own certificate, and every certificate in it is trusted. All
+/// other rules about who may join belong to [`TlsConfig`](crate::TlsConfig), and stay in force when
+/// the credentials are replaced.
+///
+/// Creating credentials never fails, since they aren't read until a node starts or reloads.
+///
+/// # Examples
+///
+/// ```
+/// # use phalanx_trust as phalanx;
+/// let credentials = phalanx::Credentials::files("node1.pem", "node1.key");
+/// ```
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Credentials(Format);
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+enum Format {
+    Pem {
+        chain: PemSource,
+        key: PemSource,
+        passphrase: Option<Passphrase>,
+    },
+    Pkcs12 {
+        file: PathBuf,
+        password: Passphrase,
+    },
 }
 
-impl NodeCredentials {
-    /// Reads the private key and the chain file, which must start with the node's own certificate.
+/// The location of a PEM-encoded chain or key.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum PemSource {
+    /// A file, which is reread on every reload.
+    File(PathBuf),
+    /// The PEM itself. Even a chain is kept secret, as it may be bundled with its key.
+    Inline(Secret),
+}
+
+impl Credentials {
+    /// Uses the chain and key in two PEM files, which the node reloads whenever they change.
     ///
-    /// # Errors
-    ///
-    /// Fails if [`read_pair`] does, or if every peer would refuse the certificate at `now`.
-    pub(crate) fn read(
-        chain: &LoadedPem,
-        key: &LoadedPem,
-        passphrase: Option<&Secret>,
-        now: Timestamp,
-    ) -> Result<(Self, Vec<ParsedCertificate>), CertLoadError> {
-        let (certificates, key) = read_pair(chain, key, passphrase)?;
-        let leaf = certificates[0].clone();
-        check_end_entity(&leaf, PeerRole::Server, now)
-            .map_err(|cause| chain.error(CertLoadErrorKind::Unusable(cause)))?;
-        let path = presented_chain(&certificates);
-        let credentials = Self {
-            leaf,
-            certified: Arc::new(CertifiedKey::new(path.clone(), key)),
-            path,
-        };
-        Ok((credentials, certificates))
+    /// Both paths may name the same file. Relative paths are resolved against the working
+    /// directory.
+    #[doc(alias = "certificateChainPath", alias = "privateKeyPath")]
+    #[must_use]
+    pub fn files(chain: impl Into<PathBuf>, key: impl Into<PathBuf>) -> Self {
+        PemSource::File(chain.into()).with_key(PemSource::File(key.into()))
     }
 
-    /// Returns a copy that appends `next`'s chain, if any, to its own in handshakes.
-    pub(crate) fn with_next(&self, next: Option<&Self>) -> Self {
-        let next = next.map(|next| next.path.clone()).unwrap_or_default();
-        let tls_chain = [self.path.clone(), next].concat();
-        let key = Arc::clone(&self.certified.key);
-        Self {
-            certified: Arc::new(CertifiedKey::new(tls_chain, key)),
-            ..self.clone()
+    /// Uses a chain and key held in memory, such as those returned by a secret manager.
+    ///
+    /// Each string may be PEM or base64-encoded PEM.
+    #[doc(alias = "certificateChain", alias = "privateKey")]
+    #[must_use]
+    pub fn pem(chain: impl Into<String>, key: impl Into<String>) -> Self {
+        let inline = |text: String| PemSource::Inline(text.into());
+        inline(chain.into()).with_key(inline(key.into()))
+    }
+
+    /// Uses a PKCS#12 file, which the node reloads whenever it changes.
+    ///
+    /// The file must contain exactly one private key. `password` unlocks both the file and the key,
+    /// and may be empty. Loading fails unless the `pkcs12` feature is enabled.
+    #[doc(alias = "keyStore")]
+    #[must_use]
+    pub fn pkcs12(file: impl Into<PathBuf>, password: impl Into<String>) -> Self {
+        Self(Format::Pkcs12 {
+            file: file.into(),
+            password: Passphrase::Literal(password.into().into()),
+        })
+    }
+
+    /// Sets the passphrase for an encrypted private key, or replaces a PKCS#12 file's password.
+    ///
+    /// Decrypting a key requires the `pkcs12` feature.
+    #[doc(alias = "privateKeyPassword", alias = "privateKeyPasswordFile")]
+    #[must_use]
+    pub fn with_passphrase(mut self, passphrase: Passphrase) -> Self {
+        match &mut self.0 {
+            Format::Pem {
+                passphrase: current,
+                ..
+            } => *current = Some(passphrase),
+            Format::Pkcs12 { password, .. } => *password = passphrase,
         }
+        self
     }
 
-    pub(crate) const fn leaf(&self) -> &ParsedCertificate {
-        &self.leaf
-    }
-
-    /// Returns the node's certificate, followed by the CAs above it.
-    pub(crate) fn chain(&self) -> &[CertificateDer<'static>] {
-        &self.path
-    }
-
-    /// Returns the chain sent in handshakes, including the next chain during a rotation.
-    pub(crate) fn tls_chain(&self) -> &[CertificateDer<'static>] {
-        &self.certified.cert
-    }
-
-    pub(crate) fn certified(&self) -> Arc<CertifiedKey> {
-        self.certified.clone()
-    }
-
-    pub(crate) fn key(&self) -> &dyn SigningKey {
-        &*self.certified.key
-    }
-}
-
-impl fmt::Debug for NodeCredentials {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("NodeCredentials")
-            .field("leaf", &self.leaf)
-            .finish_non_exhaustive()
-    }
-}
-
-/// Reads a non-empty list of certificates and the private key for the first one.
-///
-/// # Errors
-///
-/// Fails if either input is unusable or the key doesn't match.
-pub(crate) fn read_pair(
-    chain: &LoadedPem,
-    key: &LoadedPem,
-    passphrase: Option<&Secret>,
-) -> Result<(Vec<ParsedCertificate>, Arc<dyn SigningKey>), CertLoadError> {
-    let certificates = chain.certificates()?;
-    let signer = key::load(key, passphrase)?;
-    let own = &certificates[0];
-    // A key with explicit curve parameters never matches its certificate byte for byte, so don't
-    // misreport it as a mismatch.
-    if belongs_to(&*signer, own) || signature::has_explicit_curve(own.spki()) {
-        return Ok((certificates, signer));
-    }
-    let owner = certificates
-        .iter()
-        .position(|certificate| belongs_to(&*signer, certificate));
-    Err(key.error(CertLoadErrorKind::KeyMismatch {
-        chain: chain.name(),
-        subject: own.subject().to_string(),
-        owner: owner.map(|index| (index + 1, certificates[index].subject().to_string())),
-    }))
-}
-
-/// Selects the certificates that a node presents: the first in the chain file, and every CA above
-/// it. Self-signed CAs are omitted, since any node that trusts them already has them.
-///
-/// A CA can appear more than once. While an organisation is replacing its root, an intermediate may
-/// be signed by both the old and the new root, and some nodes will know only one of them.
-pub(crate) fn presented_chain(chain: &[ParsedCertificate]) -> Vec<CertificateDer<'static>> {
-    let mut path = vec![&chain[0]];
-    let mut next = 0;
-    while let Some(child) = path.get(next).copied() {
-        next += 1;
-        for candidate in chain {
-            if path.len() < PRESENTED_MAX
-                && candidate.subject() == child.issuer()
-                && !path
-                    .iter()
-                    .any(|existing| existing.der() == candidate.der())
-                && signature::verify_issued(child, candidate).is_ok()
-                && !is_self_signed(candidate)
-            {
-                path.push(candidate);
+    pub(crate) fn read(&self) -> Result<CredentialPems, CertLoadError> {
+        Ok(match &self.0 {
+            Format::Pem {
+                chain,
+                key,
+                passphrase,
+            } => CredentialPems {
+                chain: chain.read(CertSource::CertificateChain)?,
+                key: key.read(CertSource::PrivateKey)?,
+                passphrase: passphrase.as_ref().map(Passphrase::secret).transpose()?,
+            },
+            Format::Pkcs12 { file, password } => {
+                let store = LoadedPem::read(CertSource::KeyStore, file)?
+                    .open_store(password.secret()?.expose())?;
+                CredentialPems {
+                    chain: store.clone(),
+                    key: store,
+                    passphrase: None,
+                }
             }
+        })
+    }
+
+    /// Returns each input, along with its path if it is a file.
+    pub(super) fn paths(&self) -> Vec<(CertSource, Option<&Path>)> {
+        match &self.0 {
+            Format::Pem {
+                chain,
+                key,
+                passphrase,
+            } => vec![
+                (CertSource::CertificateChain, chain.path()),
+                (CertSource::PrivateKey, key.path()),
+                (
+                    CertSource::Passphrase,
+                    passphrase.as_ref().and_then(Passphrase::path),
+                ),
+            ],
+            Format::Pkcs12 { file, password } => vec![
+                (CertSource::KeyStore, Some(file)),
+                (CertSource::Passphrase, password.path()),
+            ],
         }
     }
-    path.into_iter()
-        .map(|certificate| certificate.der().clone())
-        .collect()
+
+    pub(super) fn chain_path(&self) -> Option<&Path> {
+        match &self.0 {
+            Format::Pem { chain, .. } => chain.path(),
+            Format::Pkcs12 { file, .. } => Some(file),
+        }
+    }
 }
 
-/// The maximum number of certificates in a signed identity.
-const PRESENTED_MAX: usize = 16;
+impl PemSource {
+    /// Pairs this chain with its key. The daemon's settings allow either to be inline.
+    #[must_use]
+    pub const fn with_key(self, key: Self) -> Credentials {
+        Credentials(Format::Pem {
+            chain: self,
+            key,
+            passphrase: None,
+        })
+    }
+
+    fn read(&self, source: CertSource) -> Result<LoadedPem, CertLoadError> {
+        match self {
+            Self::File(file) => LoadedPem::read(source, file),
+            Self::Inline(text) => LoadedPem::from_text(source, text.expose()),
+        }
+    }
+
+    fn path(&self) -> Option<&Path> {
+        match self {
+            Self::File(file) => Some(file),
+            Self::Inline(_) => None,
+        }
+    }
+}
+
+/// Credentials that have been read but not yet parsed.
+pub(crate) struct CredentialPems {
+    pub(crate) chain: LoadedPem,
+    pub(crate) key: LoadedPem,
+    pub(crate) passphrase: Option<Secret>,
+}

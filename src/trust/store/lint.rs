@@ -1,6 +1,6 @@
 //! Sanity checks for loaded certificates and identity rules. Most only produce a [`TlsWarning`].
 
-use super::credentials::NodeCredentials;
+use super::node_credentials::NodeCredentials;
 use super::warning::TlsWarning;
 use crate::verify::anchor_origin::AnchorOrigin;
 use crate::verify::error::VerifyError;

@@ -2,6 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
+use super::credentials::Credentials;
 use super::system_roots::SystemRoots;
 use super::warning::TlsWarning;
 use crate::load::error::{CertLoadError, CertLoadErrorKind, CertSource};
@@ -10,44 +11,23 @@ use crate::load::secret::Secret;
 use crate::verify::identity::PeerIdentityConfig;
 use crate::x509::certificate;
 
-/// Configures a node's certificate and key, and which peers it trusts.
+/// The rules that decide which peers a TLS node admits.
 ///
-/// Fields may be added in future versions, so construct it with `..TlsConfig::default()`.
+/// By default, a node admits any peer that its certificate chain vouches for. These settings are
+/// independent of the node's [`Credentials`], so they stay in force when those are replaced.
 ///
 /// # Examples
 ///
 /// ```
 /// # use phalanx_trust as phalanx;
-/// # fn example() -> Result<(), Box<dyn std::error::Error>> {
-/// let tls = phalanx::TlsConfig {
-///     // The node's certificate, followed by the certificates it trusts.
-///     certificate_chain: "node1.pem".into(),
-///     private_key: "node1.key".into(),
-///     ..Default::default()
-/// };
-/// # Ok(())
-/// # }
-/// # example().unwrap();
+/// fn restrict(tls: &mut phalanx::TlsConfig) {
+///     tls.peer_identity.dns = vec!["{memberId}.shop.internal".into()];
+///     tls.revoked_certificates = Some("revoked.txt".into());
+/// }
 /// ```
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct TlsConfig {
-    /// Path to a PEM file containing the node's certificate, followed by its chain.
-    ///
-    /// Every certificate in the file is trusted. Relative paths are resolved against the working
-    /// directory.
-    #[doc(alias = "certificateChainPath")]
-    pub certificate_chain: PathBuf,
-    /// Path to a PEM file containing the certificate's private key. This may be the chain file
-    /// itself.
-    #[doc(alias = "privateKeyPath")]
-    pub private_key: PathBuf,
-    /// The certificate chain and private key as strings, to be used instead of files.
-    pub inline: InlinePem,
-    /// A PKCS#12 file to use instead of separate chain and key files.
-    pub key_store: Option<KeyStore>,
-    /// The passphrase for the private key, if it is encrypted.
-    #[doc(alias = "privateKeyPassword", alias = "privateKeyPasswordFile")]
-    pub passphrase: Option<Passphrase>,
     /// What to do if other users can access the private key file.
     #[doc(alias = "filePermissions")]
     pub key_permissions: KeyPermissionPolicy,
@@ -81,27 +61,13 @@ pub struct TlsConfig {
     pub require_post_quantum: bool,
 }
 
-/// A certificate chain and private key given as strings, typically from environment variables.
-///
-/// Each value may be PEM or base64-encoded PEM. Fields may be added in future versions, so
-/// construct it with `..InlinePem::default()`.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct InlinePem {
-    /// See [`TlsConfig::certificate_chain`].
-    pub certificate_chain: Option<String>,
-    /// See [`TlsConfig::private_key`].
-    pub private_key: Option<Secret>,
-}
-
-/// A PKCS#12 file containing exactly one private key. Every certificate in the file is trusted.
-///
-/// Fields may be added in future versions, so construct it with `..KeyStore::default()`.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct KeyStore {
-    /// The path to the file.
-    pub file: PathBuf,
-    /// The password for both the file and its key, which may be empty.
-    pub password: Secret,
+/// Everything needed to load a [`TlsContext`](crate::TlsContext).
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TlsInputs {
+    /// The node's own chain and key.
+    pub credentials: Credentials,
+    /// The rules for its peers.
+    pub config: TlsConfig,
 }
 
 /// The passphrase for an encrypted private key.
@@ -147,12 +113,12 @@ pub enum ClientAuth {
     Required,
 }
 
-/// An in-memory counterpart to [`TlsConfig`], useful when certificates come from a secret manager.
+/// An in-memory counterpart to [`TlsInputs`], for simulations and tests.
 #[derive(Clone, Debug, Default)]
 pub struct TlsPem<'a> {
-    /// See [`TlsConfig::certificate_chain`].
+    /// The node's certificate, followed by the certificates it trusts.
     pub certificate_chain: &'a [u8],
-    /// See [`TlsConfig::private_key`].
+    /// The certificate's private key.
     pub private_key: &'a [u8],
     /// See [`TlsConfig::trusted_certificates`].
     pub trusted_certificates: Option<&'a [u8]>,
@@ -175,7 +141,6 @@ impl Passphrase {
     /// # Errors
     ///
     /// Returns a [`CertLoadError`] if the file can't be read.
-    #[doc(hidden)]
     pub fn secret(&self) -> Result<Secret, CertLoadError> {
         let file = match self {
             Self::Literal(secret) => return Ok(secret.clone()),
@@ -190,13 +155,34 @@ impl Passphrase {
         let line = line.strip_suffix(b"\r").unwrap_or(line);
         Ok(String::from_utf8_lossy(line).into_owned().into())
     }
+
+    pub(super) fn path(&self) -> Option<&Path> {
+        match self {
+            Self::File(file) => Some(file),
+            Self::Literal(_) => None,
+        }
+    }
 }
 
-impl TlsConfig {
+impl TlsInputs {
+    /// Combines `credentials` with the default rules.
+    #[must_use]
+    pub fn new(credentials: Credentials) -> Self {
+        Self {
+            credentials,
+            config: TlsConfig::default(),
+        }
+    }
+
+    /// Returns whether any identity rule binds certificates to member ids.
+    #[must_use]
+    pub fn binds_ids(&self) -> bool {
+        self.config.peer_identity.binds_ids()
+    }
+
     /// Returns a SHA-256 hash over the contents of all configured files, for detecting changes.
     ///
     /// An unreadable file contributes a fixed value instead of causing an error.
-    #[doc(hidden)]
     #[must_use]
     pub fn contents_sha256(&self) -> [u8; 32] {
         let digests = self.files().map(|(source, file)| {
@@ -213,74 +199,42 @@ impl TlsConfig {
     /// # Errors
     ///
     /// Returns a [`CertLoadError`] for the first pipe found.
-    #[doc(hidden)]
     pub fn check_no_pipes(&self) -> Result<(), CertLoadError> {
         match self.files().find(|(_, file)| is_pipe(file)) {
             Some((cert_source, file)) => Err(CertLoadError {
                 cert_source,
-                file: Some(file.clone()),
+                file: Some(file.to_owned()),
                 kind: CertLoadErrorKind::IsPipe,
             }),
             None => Ok(()),
         }
     }
 
-    fn files(&self) -> impl Iterator<Item = (CertSource, &PathBuf)> {
-        let passphrase = match &self.passphrase {
-            Some(Passphrase::File(file)) => Some(file),
-            _ => None,
-        };
-        let store = self.key_store.as_ref().map(|store| &store.file);
-        [
-            (CertSource::CertificateChain, Some(&self.certificate_chain)),
-            (CertSource::PrivateKey, Some(&self.private_key)),
-            (CertSource::KeyStore, store),
-            (CertSource::Passphrase, passphrase),
-            (
-                CertSource::TrustedCertificates,
-                self.trusted_certificates.as_ref(),
-            ),
-            (
-                CertSource::RevokedCertificates,
-                self.revoked_certificates.as_ref(),
-            ),
-        ]
-        .into_iter()
-        .filter_map(|(source, file)| Some((source, file?)))
+    fn files(&self) -> impl Iterator<Item = (CertSource, &Path)> {
+        let trusted = self.config.trusted_certificates.as_deref();
+        let revoked = self.config.revoked_certificates.as_deref();
+        self.credentials
+            .paths()
+            .into_iter()
+            .chain([
+                (CertSource::TrustedCertificates, trusted),
+                (CertSource::RevokedCertificates, revoked),
+            ])
+            .filter_map(|(source, file)| Some((source, file?)))
     }
 
-    /// Returns the file that an operator should add CAs to.
-    #[doc(hidden)]
+    /// Describes where an operator should add CAs, by path if possible.
     #[must_use]
-    pub fn ca_file(&self) -> &Path {
-        let store = self.key_store.as_ref().map(|store| &store.file);
-        let file = self.trusted_certificates.as_ref().or(store);
-        file.unwrap_or(&self.certificate_chain)
-    }
-
-    /// Loads the chain and key from the key store, inline values or files, in that order of
-    /// preference.
-    pub(crate) fn credentials(&self) -> Result<(LoadedPem, LoadedPem), CertLoadError> {
-        if let Some(KeyStore { file, password }) = &self.key_store {
-            let store =
-                LoadedPem::read(CertSource::KeyStore, file)?.open_store(password.expose())?;
-            return Ok((store.clone(), store));
+    pub fn ca_location(&self) -> String {
+        let trusted = self.config.trusted_certificates.as_deref();
+        match trusted.or_else(|| self.credentials.chain_path()) {
+            Some(file) => file.display().to_string(),
+            None => "the certificate chain".to_owned(),
         }
-        let chain = match &self.inline.certificate_chain {
-            Some(text) => LoadedPem::from_text(CertSource::CertificateChain, text)?,
-            None => LoadedPem::read(CertSource::CertificateChain, &self.certificate_chain)?,
-        };
-        let key = match &self.inline.private_key {
-            Some(text) => LoadedPem::from_text(CertSource::PrivateKey, text.expose())?,
-            None => LoadedPem::read(CertSource::PrivateKey, &self.private_key)?,
-        };
-        Ok((chain, key))
     }
+}
 
-    pub(crate) fn passphrase(&self) -> Result<Option<Secret>, CertLoadError> {
-        self.passphrase.as_ref().map(Passphrase::secret).transpose()
-    }
-
+impl TlsConfig {
     pub(crate) fn check_key_permissions(
         &self,
         key: &LoadedPem,

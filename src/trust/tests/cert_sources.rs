@@ -16,13 +16,7 @@ fn own() -> (String, String) {
 fn inline_pem_accepts_base64_and_escaped_newlines() {
     let (chain, key) = own();
     let load = |chain: &str, key: &str| {
-        let options = TlsConfig {
-            inline: InlinePem {
-                certificate_chain: Some(chain.to_owned()),
-                private_key: Some(key.into()),
-            },
-            ..TlsConfig::default()
-        };
+        let options = TlsInputs::new(Credentials::pem(chain, key));
         TlsContext::load(&options, NOW).map(|(context, _)| context.subject())
     };
     let encoded = |text: &str| pem::encode_base64(text.as_bytes()).to_string();
@@ -52,14 +46,21 @@ fn passphrase_is_read_from_first_line_of_file() {
     let file = directory.path().join("passphrase");
     for content in ["open sesame", "open sesame\n", "open sesame\r\nmore\n"] {
         fs::write(&file, content).unwrap();
-        let options = TlsConfig {
-            passphrase: Some(Passphrase::File(file.clone())),
-            ..TlsConfig::default()
-        };
-        let passphrase = options.passphrase().unwrap().unwrap();
+        let passphrase = Passphrase::File(file.clone()).secret().unwrap();
         assert_eq!(passphrase.expose(), "open sesame");
         assert_eq!(format!("{passphrase:?} {passphrase}"), "****** ******");
-        assert!(!format!("{options:?}").contains("sesame"));
+    }
+}
+
+#[test]
+fn credentials_hide_secrets_from_debug() {
+    for credentials in [
+        Credentials::pem("sesame", "sesame"),
+        Credentials::pkcs12("own.p12", "sesame"),
+        Credentials::files("own.pem", "own.key")
+            .with_passphrase(Passphrase::Literal("sesame".into())),
+    ] {
+        assert!(!format!("{credentials:?}").contains("sesame"));
     }
 }
 
@@ -82,11 +83,12 @@ fn readable_key_file_follows_permission_policy() {
     ] {
         fs::set_permissions(path("own.key"), fs::Permissions::from_mode(mode)).unwrap();
         let load = |key_permissions| {
-            let options = TlsConfig {
-                certificate_chain: path("own.pem"),
-                private_key: path("own.key"),
-                key_permissions,
-                ..TlsConfig::default()
+            let options = TlsInputs {
+                credentials: Credentials::files(path("own.pem"), path("own.key")),
+                config: TlsConfig {
+                    key_permissions,
+                    ..TlsConfig::default()
+                },
             };
             TlsContext::load(&options, NOW).map(|(_, warnings)| warnings)
         };
@@ -109,12 +111,7 @@ fn load_error_names_actual_file_format() {
     let chain = chain_file(&[&own]);
     fs::write(path("own.pem"), &chain).unwrap();
     fs::write(path("own.key"), key.pem()).unwrap();
-    let files = || TlsConfig {
-        certificate_chain: path("own.pem"),
-        private_key: path("own.key"),
-        key_permissions: KeyPermissionPolicy::Ignore,
-        ..TlsConfig::default()
-    };
+    let load = |credentials| TlsContext::load(&TlsInputs::new(credentials), NOW);
     let utf16: Vec<u8> = chain.encode_utf16().flat_map(u16::to_le_bytes).collect();
     let encoded = pem::encode_base64(chain.as_bytes());
     let request = pem("CERTIFICATE REQUEST", &[0x30, 3, 2, 1, 0]);
@@ -140,31 +137,24 @@ fn load_error_names_actual_file_format() {
         ),
     ] {
         fs::write(path("it"), content).unwrap();
-        let store = KeyStore {
-            file: path("it"),
-            password: "x".into(),
-        };
-        let [mut as_chain, mut as_key, mut as_store] = [files(), files(), files()];
-        as_chain.certificate_chain = path("it");
-        as_key.private_key = path("it");
-        as_store.key_store = Some(store).filter(|_| format != "the file is PKCS#12");
-        for (options, reason) in [
-            (as_chain, "no-certificate"),
-            (as_key, "no-key"),
-            (as_store, "bad-key-store"),
-        ] {
-            if let Err(error) = TlsContext::load(&options, NOW) {
-                assert_eq!(error.reason(), reason, "{error}");
-                assert!(error.to_string().contains(format), "{format}: {error}");
-            } else {
-                assert_eq!((reason, format), ("bad-key-store", "the file is PKCS#12"));
-            }
+        let mut cases = vec![
+            (
+                Credentials::files(path("it"), path("own.key")),
+                "no-certificate",
+            ),
+            (Credentials::files(path("own.pem"), path("it")), "no-key"),
+        ];
+        if format != "the file is PKCS#12" {
+            cases.push((Credentials::pkcs12(path("it"), "x"), "bad-key-store"));
+        }
+        for (credentials, reason) in cases {
+            let error = load(credentials).unwrap_err();
+            assert_eq!(error.reason(), reason, "{error}");
+            assert!(error.to_string().contains(format), "{format}: {error}");
         }
     }
     // Docker creates a directory when asked to mount a file that doesn't exist.
-    let mut options = files();
-    options.certificate_chain = directory.path().to_owned();
-    let error = TlsContext::load(&options, NOW).unwrap_err();
+    let error = load(Credentials::files(directory.path(), path("own.key"))).unwrap_err();
     assert!(
         error
             .remedy()
@@ -213,7 +203,7 @@ fn unusable_key_error_states_reason() {
         assert_eq!(error.reason(), reason, "{error}");
         assert!(format!("{error:?}").contains(text), "{error:?}");
     }
-    let unset = TlsContext::load(&TlsConfig::default(), NOW).unwrap_err();
+    let unset = TlsContext::load(&TlsInputs::new(Credentials::files("", "")), NOW).unwrap_err();
     assert_eq!(unset.reason(), "missing-setting");
 }
 
@@ -228,11 +218,12 @@ fn pem_files_accept_escaped_newlines() {
             fs::write(&file, text.replace('\n', line_end)).unwrap();
             file
         };
-        let options = TlsConfig {
-            certificate_chain: write("own.pem", &chain),
-            private_key: write("own.key", &key),
-            key_permissions: KeyPermissionPolicy::Ignore,
-            ..TlsConfig::default()
+        let options = TlsInputs {
+            credentials: Credentials::files(write("own.pem", &chain), write("own.key", &key)),
+            config: TlsConfig {
+                key_permissions: KeyPermissionPolicy::Ignore,
+                ..TlsConfig::default()
+            },
         };
         TlsContext::load(&options, NOW).unwrap();
     }
@@ -262,13 +253,7 @@ fn pkcs7_bundle_error_gives_conversion_command() {
 fn ber_key_store_error_gives_conversion_command() {
     let file = tempfile::NamedTempFile::new().unwrap();
     fs::write(&file, [0x30, 0x80, 2, 1, 3, 0x30, 0x80, 0, 0, 0, 0]).unwrap();
-    let options = TlsConfig {
-        key_store: Some(KeyStore {
-            file: file.path().to_owned(),
-            ..KeyStore::default()
-        }),
-        ..TlsConfig::default()
-    };
+    let options = TlsInputs::new(Credentials::pkcs12(file.path(), ""));
     let error = TlsContext::load(&options, NOW).unwrap_err();
     assert!(
         error.remedy().unwrap().contains("openssl pkcs12"),

@@ -120,11 +120,7 @@ fn certificate_files_are_read_through_symlinks() {
 
     let directory = tempfile::tempdir().unwrap();
     let path = |name: &str| directory.path().join(name);
-    let options = TlsConfig {
-        certificate_chain: path("tls.crt"),
-        private_key: path("tls.key"),
-        ..TlsConfig::default()
-    };
+    let options = TlsInputs::new(Credentials::files(path("tls.crt"), path("tls.key")));
     symlink("..data/tls.crt", path("tls.crt")).unwrap();
     symlink("..data/tls.key", path("tls.key")).unwrap();
     for version in ["..one", "..two"] {

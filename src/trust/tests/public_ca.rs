@@ -37,15 +37,16 @@ impl PublicCaFixture {
         std::fs::write(path("chain.pem"), chain_file(chain)).unwrap();
         std::fs::write(path("trusted.pem"), chain_file(trusted)).unwrap();
         std::fs::write(path("own.key"), self.own_key.pem()).unwrap();
-        let options = TlsConfig {
-            certificate_chain: path("chain.pem"),
-            private_key: path("own.key"),
-            trusted_certificates: (!trusted.is_empty()).then(|| path("trusted.pem")),
-            system_roots: SystemRoots::Off,
-            key_permissions: KeyPermissionPolicy::Ignore,
-            contact_hosts: hosts.iter().map(ToString::to_string).collect(),
-            peer_identity: identity,
-            ..TlsConfig::default()
+        let options = TlsInputs {
+            credentials: Credentials::files(path("chain.pem"), path("own.key")),
+            config: TlsConfig {
+                trusted_certificates: (!trusted.is_empty()).then(|| path("trusted.pem")),
+                system_roots: SystemRoots::Off,
+                key_permissions: KeyPermissionPolicy::Ignore,
+                contact_hosts: hosts.iter().map(ToString::to_string).collect(),
+                peer_identity: identity,
+                ..TlsConfig::default()
+            },
         };
         TlsContext::load(&options, NOW).unwrap()
     }

@@ -31,12 +31,13 @@ impl RevocationFixture {
 
     fn load_as_is(&self) -> Result<(TlsContext, Vec<TlsWarning>), CertLoadError> {
         let path = |name| self.directory.path().join(name);
-        let options = TlsConfig {
-            certificate_chain: path("own.pem"),
-            private_key: path("own.key"),
-            revoked_certificates: Some(path("revoked")),
-            key_permissions: KeyPermissionPolicy::Ignore,
-            ..TlsConfig::default()
+        let options = TlsInputs {
+            credentials: Credentials::files(path("own.pem"), path("own.key")),
+            config: TlsConfig {
+                revoked_certificates: Some(path("revoked")),
+                key_permissions: KeyPermissionPolicy::Ignore,
+                ..TlsConfig::default()
+            },
         };
         TlsContext::load(&options, NOW)
     }

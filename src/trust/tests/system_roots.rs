@@ -44,14 +44,18 @@ impl SystemRootsFixture {
         hosts: &[&str],
         identity: PeerIdentityConfig,
     ) -> Result<(TlsContext, Vec<TlsWarning>), CertLoadError> {
-        let options = TlsConfig {
-            certificate_chain: self.directory.path().join("own.pem"),
-            private_key: self.directory.path().join("own.key"),
-            system_roots,
-            peer_identity: identity,
-            key_permissions: KeyPermissionPolicy::Ignore,
-            contact_hosts: hosts.iter().map(ToString::to_string).collect(),
-            ..TlsConfig::default()
+        let options = TlsInputs {
+            credentials: Credentials::files(
+                self.directory.path().join("own.pem"),
+                self.directory.path().join("own.key"),
+            ),
+            config: TlsConfig {
+                system_roots,
+                peer_identity: identity,
+                key_permissions: KeyPermissionPolicy::Ignore,
+                contact_hosts: hosts.iter().map(ToString::to_string).collect(),
+                ..TlsConfig::default()
+            },
         };
         TlsContext::load(&options, NOW)
     }
@@ -249,13 +253,14 @@ fn intermediates_of_one_public_ca_trust_each_other() {
             .sign(&own_key, &int_key);
         fs::write(path("own.pem"), chain_file(&[&own_der, &int_der])).unwrap();
         fs::write(path("own.key"), own_key.pem()).unwrap();
-        let options = TlsConfig {
-            certificate_chain: path("own.pem"),
-            private_key: path("own.key"),
-            system_roots: SystemRoots::Bundle(path("roots.pem")),
-            key_permissions: KeyPermissionPolicy::Ignore,
-            contact_hosts: vec!["a.example".to_owned(), "b.example".to_owned()],
-            ..TlsConfig::default()
+        let options = TlsInputs {
+            credentials: Credentials::files(path("own.pem"), path("own.key")),
+            config: TlsConfig {
+                system_roots: SystemRoots::Bundle(path("roots.pem")),
+                key_permissions: KeyPermissionPolicy::Ignore,
+                contact_hosts: vec!["a.example".to_owned(), "b.example".to_owned()],
+                ..TlsConfig::default()
+            },
         };
         TlsContext::load(&options, NOW).unwrap().0
     };

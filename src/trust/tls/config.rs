@@ -24,7 +24,7 @@ use rustls::{
 };
 
 use super::verdict::{PeerVerdict, verify_tls_chain};
-use crate::store::credentials::NodeCredentials;
+use crate::store::node_credentials::NodeCredentials;
 use crate::verify::truststore::Truststore;
 use crate::x509::certificate::ParsedCertificate;
 use crate::x509::peer_role::PeerRole;

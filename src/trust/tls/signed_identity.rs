@@ -16,7 +16,7 @@ use rustls::SignatureScheme;
 use rustls::pki_types::CertificateDer;
 use thiserror::Error;
 
-use crate::store::credentials::NodeCredentials;
+use crate::store::node_credentials::NodeCredentials;
 use crate::verify::error::VerifyError;
 use crate::verify::identity::PeerClaims;
 use crate::verify::path::{VerifiedLeaf, verify};

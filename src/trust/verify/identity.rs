@@ -24,8 +24,8 @@ use crate::x509::names::{CertNames, server_name};
 /// Rules that a peer's certificate must satisfy in addition to being trusted.
 ///
 /// If any rules are given, the certificate must match at least one of them, from any of the lists.
-/// Fields may be added in future versions, so construct it with `..PeerIdentityConfig::default()`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct PeerIdentityConfig {
     /// Regular expressions matched against the subject's entire common name. The subject must have
     /// exactly one common name. In a publicly trusted certificate, `{memberId}` can't match a dot.
@@ -46,9 +46,7 @@ pub struct PeerIdentityConfig {
 
 impl PeerIdentityConfig {
     /// Returns whether any rule binds certificates to member ids.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn binds_ids(&self) -> bool {
+    pub(crate) fn binds_ids(&self) -> bool {
         self.common_name
             .iter()
             .chain(&self.dns)

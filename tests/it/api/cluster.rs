@@ -8,10 +8,10 @@ use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_node::runtime::system::SystemRuntime;
 use phalanx_node::transport::tcp;
 use phalanx_test_support::{TestCa, TestCertificate};
-use phalanx_trust::{ClientAuth, HostnameVerification, PeerIdentityConfig, TlsContext, TlsPem};
+use phalanx_trust::{ClientAuth, Credentials, HostnameVerification};
 use rcgen::{CertificateParams, DistinguishedName, DnType};
 
-use crate::support::{NodeFixture, TIMEOUT, node_tests, now, until, wait_until, with_timeout};
+use crate::support::{NodeFixture, TIMEOUT, node_tests, until, wait_until, with_timeout};
 
 node_tests!(Simulated, [plaintext]:
     plaintext_cluster_forms_with_and_without_udp,
@@ -67,14 +67,14 @@ async fn node_joins_when_dialing_from_another_address(fixture: NodeFixture) {
 /// With a `{memberId}` rule, even a trusted certificate can only claim its own id.
 async fn identity_rule_binds_certificate_to_member_id(fixture: NodeFixture) {
     let ca = TestCa::new("ours");
-    let rules = || TlsPem {
-        identity: PeerIdentityConfig {
-            common_name: vec!["node-{memberId}".to_owned()],
-            ..PeerIdentityConfig::default()
-        },
-        ..TlsPem::default()
+    let node = |id, name| {
+        fixture
+            .builder(id)
+            .credentials(issue(&ca, &named(name)))
+            .configure(|config| {
+                config.tls.peer_identity.common_name = vec!["node-{memberId}".to_owned()];
+            })
     };
-    let node = |id, name| with_trust(fixture.builder(id), &ca.issue_with(&named(name)), rules());
     let first = start(node("1", "node-1")).await;
     let second = start(node("2", "node-2").contact_point(first.addr())).await;
     with_timeout(second.joined()).await.unwrap();
@@ -88,17 +88,15 @@ async fn identity_rule_binds_certificate_to_member_id(fixture: NodeFixture) {
 /// When a contact point is dialed by name, its certificate must match that name.
 async fn hostname_verification_rejects_name_mismatch(fixture: NodeFixture) {
     let ca = TestCa::new("ours");
-    let verifying = || TlsPem {
-        identity: PeerIdentityConfig {
-            hostname_verification: HostnameVerification::Require,
-            ..PeerIdentityConfig::default()
-        },
-        ..TlsPem::default()
-    };
     let node = |id, names: &[&str]| {
         let names: Vec<_> = names.iter().map(ToString::to_string).collect();
         let params = CertificateParams::new(names).unwrap();
-        with_trust(fixture.builder(id), &ca.issue_with(&params), verifying())
+        fixture
+            .builder(id)
+            .credentials(issue(&ca, &params))
+            .configure(|config| {
+                config.tls.peer_identity.hostname_verification = HostnameVerification::Require;
+            })
     };
     let ip = |id| fixture.any_port(id).ip().to_string();
     let name_and_port =
@@ -129,15 +127,10 @@ async fn hostname_verification_rejects_name_mismatch(fixture: NodeFixture) {
 async fn nodes_with_different_client_auth_modes_form_cluster(fixture: NodeFixture) {
     let ca = TestCa::new("ours");
     let node = |id: &str, client_auth| {
-        let more = TlsPem {
-            client_auth,
-            ..TlsPem::default()
-        };
-        with_trust(
-            fixture.builder(id),
-            &ca.issue_with(&CertificateParams::default()),
-            more,
-        )
+        fixture
+            .builder(id)
+            .credentials(issue(&ca, &CertificateParams::default()))
+            .configure(|config| config.tls.client_auth = client_auth)
     };
     let first = start(node("1", ClientAuth::Required)).await;
     let mut nodes = vec![first];
@@ -150,11 +143,7 @@ async fn nodes_with_different_client_auth_modes_form_cluster(fixture: NodeFixtur
     }
     let mut serves_only = CertificateParams::default();
     serves_only.extended_key_usages = vec![rcgen::ExtendedKeyUsagePurpose::ServerAuth];
-    let one_way = with_trust(
-        fixture.builder("4"),
-        &ca.issue_with(&serves_only),
-        TlsPem::default(),
-    );
+    let one_way = fixture.builder("4").credentials(issue(&ca, &serves_only));
     let one_way = start(one_way.contact_point(nodes[0].addr())).await;
     assert_eq!(refusal_code(&one_way).await, RefusalCode::WrongUsage);
 }
@@ -220,15 +209,9 @@ async fn refusal_code(node: &Node) -> RefusalCode {
     }
 }
 
-/// Configures a node with `certificate`, plus any trusted certificates and rules in `more`.
-fn with_trust(node: NodeBuilder, certificate: &TestCertificate, more: TlsPem<'_>) -> NodeBuilder {
-    let pem = TlsPem {
-        certificate_chain: certificate.chain.as_bytes(),
-        private_key: certificate.key.as_bytes(),
-        ..more
-    };
-    let (trust, _warnings) = TlsContext::from_pem(&pem, now()).unwrap();
-    node.trust(trust)
+fn issue(ca: &TestCa, params: &CertificateParams) -> Credentials {
+    let TestCertificate { chain, key, .. } = ca.issue_with(params);
+    Credentials::pem(chain, key)
 }
 
 /// Returns certificate parameters with `name` as the only name.

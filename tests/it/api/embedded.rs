@@ -62,7 +62,7 @@ async fn follow_example_leaves_on_signal() {
     let certificates = DevCertificates::new(now()).unwrap();
     let watcher = NodeFixture::plaintext()
         .builder("watcher")
-        .tls(certificates.tls_config("watcher").unwrap())
+        .credentials(certificates.credentials("watcher").unwrap())
         .start()
         .await
         .unwrap();

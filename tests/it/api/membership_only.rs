@@ -32,10 +32,9 @@ async fn membership_only_build_works_beside_full_nodes() {
     let voter = voter.start().await.unwrap();
 
     nodes.issue("lean");
-    let files = nodes.files("lean");
     let mut command = Command::new(program);
     command.arg(contact.addr().to_string());
-    command.args([files.certificate_chain, files.private_key]);
+    command.args(nodes.files("lean"));
     let logs = tempfile::tempdir().unwrap();
     let mut lean = ChildProcess::spawn("lean", &mut command, logs.path());
     let output = |lean: &ChildProcess| String::from_utf8(lean.stdout()).unwrap();

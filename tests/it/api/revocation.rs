@@ -7,8 +7,7 @@ use std::time::Duration;
 
 use phalanx::options::SwimConfig;
 use phalanx::simulation::{Testbed, for_each_seed};
-use phalanx::tls::SystemRoots;
-use phalanx::{Event, Node, StreamItem, TlsConfig};
+use phalanx::{Credentials, Event, Node, StreamItem};
 use phalanx_common::Timestamp;
 use phalanx_node::AdminHandle;
 use phalanx_test_support::{TestCa, TestCertificate, seeds};
@@ -112,20 +111,19 @@ impl TwoCaPair {
         let directory = TempDir::new()?;
         let path = |name: &str| directory.path().join(name);
         fs::write(path("revoked"), "# none\n")?;
-        let files = |id: &str, certificate: &TestCertificate, other: &str| -> TestResult<_> {
+        let builder = |id: &str, certificate: &TestCertificate, other: &str| -> TestResult<_> {
             let [chain, key, trusted] =
                 ["pem", "key", "trusted"].map(|it| path(&format!("{id}.{it}")));
             fs::write(&chain, &certificate.chain)?;
             fs::write(&key, &certificate.key)?;
             fs::write(&trusted, TestCa::new(other).pem())?;
-            Ok(TlsConfig {
-                certificate_chain: chain,
-                private_key: key,
-                trusted_certificates: Some(trusted),
-                revoked_certificates: (id == "1").then(|| path("revoked")),
-                system_roots: SystemRoots::Off,
-                ..TlsConfig::default()
-            })
+            Ok(network
+                .node(id)
+                .credentials(Credentials::files(chain, key))
+                .configure(|config| {
+                    config.tls.trusted_certificates = Some(trusted);
+                    config.tls.revoked_certificates = (id == "1").then(|| path("revoked"));
+                }))
         };
 
         let config = network.node("1").config()?;
@@ -137,8 +135,8 @@ impl TwoCaPair {
             Ok(TestCa::new(id).issue_with(&params))
         };
 
-        let tls = files("1", &issue("1", lifetimes[0])?, "2")?;
-        let mut config = network.node("1").tls(tls).config()?;
+        let node = builder("1", &issue("1", lifetimes[0])?, "2")?;
+        let mut config = node.config()?;
         config.trust_overlap = Duration::ZERO;
         let node = Node::start(config).await?;
 
@@ -149,7 +147,7 @@ impl TwoCaPair {
             suspicion_floor: Duration::from_secs(600),
             ..SwimConfig::lan()
         };
-        let member = network.node("2").tls(files("2", &certificate, "1")?);
+        let member = builder("2", &certificate, "1")?;
         let member = member.membership(patient).start().await?;
         for node in [&node, &member] {
             with_timeout(node.wait_until(|live| live.len() == 2)).await?;

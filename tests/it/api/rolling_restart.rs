@@ -28,9 +28,10 @@ async fn rolling_restart_under_load_loses_nothing() {
     // Members keep their keys across restarts, since a new key would have to wait for the id to be
     // released.
     let certificates = DevCertificates::new(wall_clock()).unwrap();
-    let issue = |number: usize| certificates.tls_config(&number.to_string()).unwrap();
+    let issue = |number: usize| certificates.credentials(&number.to_string()).unwrap();
     let tls: Vec<_> = (1..=MEMBERS).map(issue).collect();
-    let builder = |number: usize| phalanx::testing::node(number).tls(tls[number - 1].clone());
+    let builder =
+        |number: usize| phalanx::testing::node(number).credentials(tls[number - 1].clone());
     let cluster = Cluster::new(Duration::from_millis(20));
     let restarts = cluster.restart_all(builder, async {}, LONG);
     for reason in timeout(LONG, restarts).await.unwrap() {

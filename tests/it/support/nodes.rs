@@ -13,7 +13,7 @@ use phalanx::options::{SwimConfig, Transport};
 use phalanx::simulation::{Testbed, for_each_seed};
 use phalanx::testing::wait_converged;
 use phalanx::tls::SystemRoots;
-use phalanx::{MessagingConfig, Node, NodeBuilder, TlsConfig};
+use phalanx::{Credentials, MessagingConfig, Node, NodeBuilder};
 use phalanx_gossip::wire::hash::sha256;
 use phalanx_node::runtime::system::SystemRuntime;
 use phalanx_node::runtime::traits::NodeRuntime;
@@ -182,13 +182,14 @@ impl NodeFixture {
         Some(self.ca.as_ref()?.pem())
     }
 
-    pub(crate) fn files(&self, name: &str) -> TlsConfig {
-        TlsConfig {
-            certificate_chain: self.chain(name),
-            private_key: self.chain(name).with_extension("key"),
-            system_roots: SystemRoots::Off,
-            ..TlsConfig::default()
-        }
+    /// Returns the paths to a node's chain and key.
+    pub(crate) fn files(&self, name: &str) -> [PathBuf; 2] {
+        [self.chain(name), self.chain(name).with_extension("key")]
+    }
+
+    pub(crate) fn credentials(&self, name: &str) -> Credentials {
+        let [chain, key] = self.files(name);
+        Credentials::files(chain, key)
     }
 
     fn chain(&self, name: &str) -> PathBuf {
@@ -205,9 +206,9 @@ impl NodeFixture {
             return;
         }
         let certificate = ca.issue(&format!("node-{name}"));
-        let files = self.files(name);
-        fs::write(files.private_key, certificate.key).unwrap();
-        fs::write(files.certificate_chain, certificate.chain).unwrap();
+        let [chain, key] = self.files(name);
+        fs::write(key, certificate.key).unwrap();
+        fs::write(chain, certificate.chain).unwrap();
     }
 
     /// Returns the hash of a node's certificate, or `None` if TLS is disabled.
@@ -227,7 +228,9 @@ impl NodeFixture {
             .membership(self.membership.clone())
             .transport(self.transport);
         if self.ca.is_some() {
-            builder.tls(self.files(name))
+            builder
+                .credentials(self.credentials(name))
+                .configure(|config| config.tls.system_roots = SystemRoots::Off)
         } else {
             builder
         }

@@ -9,7 +9,9 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use phalanx_test_support::require;
-use phalanx_trust::{AnchorOrigin, PeerRole, TlsConfig, TlsContext, certificates_from_pem};
+use phalanx_trust::{
+    AnchorOrigin, Credentials, PeerRole, TlsContext, TlsInputs, certificates_from_pem,
+};
 use tempfile::TempDir;
 
 use crate::support::now;
@@ -207,15 +209,12 @@ impl OpensslRecipe {
 }
 
 impl NodeCertFiles {
-    /// Returns a `TlsConfig` that uses these files.
-    pub(crate) fn options(&self) -> TlsConfig {
-        TlsConfig {
-            certificate_chain: self.chain.clone(),
-            private_key: self.key.clone(),
-            trusted_certificates: self.trusted.clone(),
-            contact_hosts: vec!["127.0.0.1".to_owned()],
-            ..TlsConfig::default()
-        }
+    /// Returns TLS inputs that use these files.
+    pub(crate) fn options(&self) -> TlsInputs {
+        let mut inputs = TlsInputs::new(Credentials::files(&self.chain, &self.key));
+        inputs.config.trusted_certificates = self.trusted.clone();
+        inputs.config.contact_hosts = vec!["127.0.0.1".to_owned()];
+        inputs
     }
 
     fn load(&self) -> TlsContext {

@@ -15,8 +15,8 @@ use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_node::transport::tls::certificate_code;
 use phalanx_node::wall_clock;
 use phalanx_trust::{
-    CertFileInspection, CertLoadError, CertificateInfo, HostnameVerification, Passphrase,
-    PeerClaims, PeerRole, TlsConfig, TlsContext, VerifiedPeer, VerifyError,
+    CertFileInspection, CertLoadError, CertificateInfo, Credentials, HostnameVerification,
+    Passphrase, PeerClaims, PeerRole, TlsContext, TlsInputs, VerifiedPeer, VerifyError,
 };
 
 #[derive(Debug, clap::Args)]
@@ -103,7 +103,7 @@ impl InspectArgs {
             member_id: self.id.as_ref().map(MemberId::as_str),
             hosts: &self.host,
         };
-        let verify = |options: &TlsConfig| -> Result<_, CertLoadError> {
+        let verify = |options: &TlsInputs| -> Result<_, CertLoadError> {
             let (trust, _) = TlsContext::load(options, now)?;
             Ok(trust.verify_claims(&inspection.presented, PeerRole::Server, &claim, now))
         };
@@ -113,7 +113,8 @@ impl InspectArgs {
             // A certificate from a public CA is only accepted if it names a contact point. We don't
             // know the contact points, so retry assuming that the certificate names one of them.
             let hosts = &inspection.infos[0].hosts;
-            options.contact_hosts = hosts.iter().map(|host| host.replace('*', "node")).collect();
+            options.config.contact_hosts =
+                hosts.iter().map(|host| host.replace('*', "node")).collect();
             if let Ok(peer) = verify(&options)? {
                 verdict = CertVerdict::new(Ok(peer));
                 verdict.detail += &format!(
@@ -131,7 +132,7 @@ impl InspectArgs {
     fn verifier_config(
         &self,
         password: Option<&Passphrase>,
-    ) -> Result<Option<TlsConfig>, CommandError> {
+    ) -> Result<Option<TlsInputs>, CommandError> {
         let mut options = match (&self.config, &self.chain) {
             (Some(file), _) => {
                 let loaded = phalanx_config::load(
@@ -146,21 +147,24 @@ impl InspectArgs {
                          configuration"
                     ))
                 };
-                loaded.node.tls_config().cloned().ok_or_else(plaintext)?
+                phalanx_node::tls_inputs(&loaded.node).ok_or_else(plaintext)?
             }
-            (None, Some(chain)) => TlsConfig {
-                certificate_chain: chain.clone(),
-                private_key: self.key.clone().unwrap_or_default(),
-                passphrase: password.cloned(),
-                trusted_certificates: self.trust.clone(),
-                revoked_certificates: self.revoked.clone(),
-                contact_hosts: self.host.clone(),
-                ..TlsConfig::default()
-            },
+            (None, Some(chain)) => {
+                let mut credentials =
+                    Credentials::files(chain, self.key.clone().unwrap_or_default());
+                if let Some(password) = password {
+                    credentials = credentials.with_passphrase(password.clone());
+                }
+                let mut inputs = TlsInputs::new(credentials);
+                inputs.config.trusted_certificates = self.trust.clone();
+                inputs.config.revoked_certificates = self.revoked.clone();
+                inputs.config.contact_hosts = self.host.clone();
+                inputs
+            }
             (None, None) => return Ok(None),
         };
         if !self.host.is_empty() {
-            options.peer_identity.hostname_verification = HostnameVerification::Require;
+            options.config.peer_identity.hostname_verification = HostnameVerification::Require;
         }
         Ok(Some(options))
     }

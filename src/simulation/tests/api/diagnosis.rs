@@ -19,7 +19,7 @@ use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_node::{AdminHandle, Diagnosis, Node, ProblemCode};
 use phalanx_protocol::membership::CertExpiryPolicy;
 use phalanx_test_support::{TestCa, seeds};
-use phalanx_trust::{CertificateInfo, SystemRoots, TlsConfig, certificates_from_pem};
+use phalanx_trust::{CertificateInfo, Credentials, certificates_from_pem};
 
 const IDS: [&str; 3] = ["1", "2", "3"];
 /// Long enough for any incident or repair to take effect.
@@ -224,25 +224,19 @@ impl Cluster {
         cluster
     }
 
-    fn tls(&self, id: &str) -> TlsConfig {
-        TlsConfig {
-            certificate_chain: self.path(id, "pem"),
-            private_key: self.path(id, "key"),
-            revoked_certificates: Some(self.path(id, "revoked")),
-            system_roots: SystemRoots::Off,
-            ..TlsConfig::default()
-        }
-    }
-
     async fn start_node(&mut self, id: &'static str, voters: &[&str]) {
         let builder = self
             .network
             .node(id)
-            .tls(self.tls(id))
+            .credentials(Credentials::files(
+                self.path(id, "pem"),
+                self.path(id, "key"),
+            ))
             .voters(voters.iter().copied());
         let mut config = builder.config().unwrap();
         config.cluster_size = IDS.len();
         config.expired_member = self.policy;
+        config.tls.revoked_certificates = Some(self.path(id, "revoked"));
         let node = self.network.spawn(id, Node::start(config)).await;
         self.nodes.insert(id, node.unwrap().unwrap());
     }
@@ -288,9 +282,11 @@ impl Cluster {
                 self.start_node("3", &["3"]).await;
             }
             Incident::RuledOut => {
-                let mut tls = self.tls("1");
-                tls.peer_identity.dns = vec!["node-1".into(), "node-2".into()];
-                self.nodes["1"].reload_tls_with(tls).await.unwrap();
+                let names = vec!["node-1".into(), "node-2".into()];
+                self.nodes["1"]
+                    .reload_tls_with(|tls| tls.peer_identity.dns = names)
+                    .await
+                    .unwrap();
             }
             Incident::Revoked(by) => {
                 let pem = fs::read(self.path("3", "pem")).unwrap();
@@ -315,7 +311,7 @@ impl Cluster {
             }
             Incident::RuledOut => {
                 self.nodes["1"]
-                    .reload_tls_with(self.tls("1"))
+                    .reload_tls_with(|tls| tls.peer_identity.dns.clear())
                     .await
                     .unwrap();
             }

@@ -41,7 +41,7 @@ fn for_each_setup(test: impl AsyncFn(Testbed, Setup) -> TestResult) {
 fn config(network: &Testbed, setup: Setup, number: usize) -> TestResult<NodeConfig> {
     let mut config = network.node(number).config()?;
     match setup {
-        Setup::Plaintext => config.tls = None,
+        Setup::Plaintext => config.credentials = None,
         Setup::Quic => config.transport = Transport::Quic,
         Setup::Tcp => {}
         Setup::WithoutUdp => config.udp = false,

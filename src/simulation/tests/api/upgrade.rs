@@ -40,7 +40,7 @@ impl Program {
             .metadata("next", is_next.to_string());
         let mut config = builder.config()?;
         match setup {
-            Setup::Plaintext => config.tls = None,
+            Setup::Plaintext => config.credentials = None,
             Setup::Quic => config.transport = Transport::Quic,
             Setup::Tcp => {}
             Setup::WithoutUdp => config.udp = false,

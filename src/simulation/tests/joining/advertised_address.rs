@@ -63,7 +63,7 @@ impl Site {
     async fn start(&self, id: &str, name: Option<&str>, contacts: &[&str]) -> TestResult<Node> {
         let builder = self.network.node(id);
         let mut config = builder.bind(format!("0.0.0.0:{DEFAULT_PORT}")).config()?;
-        config.tls.take_if(|_| !self.has_tls);
+        config.credentials.take_if(|_| !self.has_tls);
         config.udp = self.has_udp;
         config.advertised_host = name.map(str::to_owned);
         let contact = |host| format!("{host}:{DEFAULT_PORT}").parse();
@@ -341,7 +341,7 @@ fn node_without_its_address_is_not_ready() {
         for_each_site(async |site| {
             // Bind the first node to a specific address.
             let mut config = site.network.node("n1").config()?;
-            config.tls.take_if(|_| !site.has_tls);
+            config.credentials.take_if(|_| !site.has_tls);
             let one = Node::start(config).await?;
             let nodes = [one, site.start("n2", name, &PRIVATE).await?];
             wait_until_whole(&nodes, PRIVATE).await?;
@@ -384,7 +384,7 @@ fn new_contact_points_decide_address() {
 fn refusal_by_new_answer_ends_readiness() {
     for_each_site(async |site| {
         let mut other = site.network.node("n2").config()?;
-        other.tls.take_if(|_| !site.has_tls);
+        other.credentials.take_if(|_| !site.has_tls);
         other.cluster_name = "other".to_owned();
         other.contact_points.clear();
         let _other = Node::start(other).await?;

@@ -6,21 +6,10 @@ use tokio::time::{sleep, timeout};
 
 use crate::tests::{secs, seeds};
 use crate::{CertValidity, CertificateAuthority, NodeCertificate, TranscriptEntry, for_each_seed};
-use phalanx_trust::{InlinePem, SystemRoots, TlsConfig};
+use phalanx_trust::Credentials;
 
 const IDS: [&str; 3] = ["1", "2", "3"];
 const DOWNTIME: Duration = secs(2);
-
-fn tls_config(NodeCertificate { chain, key }: NodeCertificate) -> TlsConfig {
-    TlsConfig {
-        inline: InlinePem {
-            certificate_chain: Some(chain),
-            private_key: Some(key.as_str().into()),
-        },
-        system_roots: SystemRoots::Off,
-        ..TlsConfig::default()
-    }
-}
 
 #[ignore = "takes seconds without --release"]
 #[test]
@@ -31,8 +20,14 @@ fn restart_with_new_key_rejoins_without_warnings() {
             let validity = CertValidity::lasting(run.start() - secs(3_600), secs(365 * 86_400));
             let mut authority = CertificateAuthority::new(run.seed(), "pods", validity);
             let mut start = |id: &str| {
-                let tls = tls_config(authority.issue(id, validity, &[id]));
-                network.spawn(id, network.node(id).tls(tls).start())
+                let NodeCertificate { chain, key } = authority.issue(id, validity, &[id]);
+                network.spawn(
+                    id,
+                    network
+                        .node(id)
+                        .credentials(Credentials::pem(chain, key.as_str()))
+                        .start(),
+                )
             };
             let mut nodes = Vec::new();
             for id in IDS {

@@ -30,7 +30,7 @@ fn health_checks_are_not_refusals() {
     for has_tls in [true, false] {
         for_each_seed(1..=1, async |network| {
             let mut config = network.node("n1").config()?;
-            config.tls.take_if(|_| !has_tls);
+            config.credentials.take_if(|_| !has_tls);
             let node = Node::start(config).await?;
             let (checker, _) = network.sockets("checker");
             let connect = || checker.connect(node.addr(), Ipv4Addr::UNSPECIFIED.into());
@@ -59,7 +59,7 @@ fn rolling_restart_causes_only_ignored_refusals() {
         }
         let start = async |id: &str| {
             let mut config = network.node(id).config().unwrap();
-            config.tls.take_if(|_| !has_tls);
+            config.credentials.take_if(|_| !has_tls);
             let contacts = ids.iter().map(|id| format!("{id}:{DEFAULT_PORT}").parse());
             config.contact_points = contacts.collect::<Result<_, _>>().unwrap();
             let node = Node::start(config).await.unwrap();

@@ -29,7 +29,7 @@ impl VoterCluster {
         let node = self.network.node(&self.ids[index]).voters(&self.ids);
         let mut config = node.config()?;
         if !self.has_tls {
-            config.tls = None;
+            config.credentials = None;
         }
         Ok(Node::start(config).await?)
     }

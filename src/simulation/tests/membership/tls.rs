@@ -30,11 +30,8 @@ impl TestCa {
     /// Like `trust`, but adds an identity rule that binds certificates to member ids.
     pub(super) fn bound_trust(&self, number: u32, serial: u8) -> TlsContext {
         let params = CertificateParams::new([format!("node-{number}")]).unwrap();
-        let dns = vec!["node-{memberId}".to_owned()];
-        let identity = PeerIdentityConfig {
-            dns,
-            ..PeerIdentityConfig::default()
-        };
+        let mut identity = PeerIdentityConfig::default();
+        identity.dns = vec!["node-{memberId}".to_owned()];
         self.issue(number, params, serial, &[self], identity)
     }
 

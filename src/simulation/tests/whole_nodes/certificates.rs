@@ -10,7 +10,7 @@ use tempfile::NamedTempFile;
 use super::name;
 use super::setup::{Security, Setup};
 use crate::{CertValidity, CertificateAuthority, NodeCertificate, NodeId, Transcript};
-use phalanx_trust::{CertificateInfo, InlinePem, SystemRoots, TlsConfig, certificates_from_pem};
+use phalanx_trust::{CertificateInfo, Credentials, SystemRoots, TlsConfig, certificates_from_pem};
 
 /// Every renewal uses a new key. Members that share a certificate pick up each renewal at different
 /// times, like pods mounting the same Kubernetes Secret.
@@ -98,16 +98,14 @@ impl Certificates {
         file.path().to_owned()
     }
 
-    pub(super) fn tls_config(&self, node: NodeId) -> TlsConfig {
+    pub(super) fn credentials(&self, node: NodeId) -> Credentials {
         let NodeCertificate { chain, key } = &self.files[&node];
-        let mut config = TlsConfig {
-            inline: InlinePem {
-                certificate_chain: Some(chain.clone()),
-                private_key: Some(key.as_str().into()),
-            },
-            system_roots: SystemRoots::Off,
-            ..TlsConfig::default()
-        };
+        Credentials::pem(chain, key.as_str())
+    }
+
+    pub(super) fn tls_config(&self) -> TlsConfig {
+        let mut config = TlsConfig::default();
+        config.system_roots = SystemRoots::Off;
         if self.has_identity_rule {
             config.peer_identity.dns = vec!["{memberId}".to_owned()];
         }

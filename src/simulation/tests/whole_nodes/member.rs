@@ -144,11 +144,13 @@ impl Member {
             .voters(setup.voters().map(name))
             .transport(setup.transport)
             .udp(setup.has_udp)
-            .tls(cluster.tls_config(id))
             .config()?;
-        config
-            .tls
-            .take_if(|_| setup.security == Security::Plaintext);
+        if setup.security == Security::Plaintext {
+            config.credentials = None;
+        } else {
+            config.credentials = Some(cluster.certificates.lock().credentials(id));
+            config.tls = cluster.tls_config(id);
+        }
         if !setup.addresses.is_empty() {
             // Bind to the wildcard address so that the node has to choose one to advertise.
             "0.0.0.0".clone_into(&mut config.bind_host);
@@ -263,8 +265,8 @@ impl Member {
         tracing::info!("renews its certificate");
         let id = name(self.id);
         self.cluster.certificates.lock().renew(self.id);
-        let renewed = self.cluster.tls_config(self.id);
-        match self.node.reload_tls_with(renewed).await {
+        let renewed = self.cluster.certificates.lock().credentials(self.id);
+        match self.node.set_credentials(renewed).await {
             Ok(outcome) if outcome.is_renewed => self.cluster.count(Work::Renewal),
             // The node will present the certificate later, once members have verified it.
             Ok(_) | Err(ReloadError::NotRunning) => {}

@@ -121,15 +121,14 @@ impl Cluster {
         others.fold(chaos.max(addresses), Duration::max)
     }
 
-    /// Returns the certificate and revocation list that are currently on a member's host.
+    /// Returns the rules and revocation list that are currently on a member's host.
     fn tls_config(&self, node: NodeId) -> TlsConfig {
         let revocation = self.setup.revocation.as_ref();
         let has_list = revocation.is_some_and(|it| it.has_reached(node, self.network.elapsed()));
         let mut certificates = self.certificates.lock();
-        TlsConfig {
-            revoked_certificates: has_list.then(|| certificates.revocation_list()),
-            ..certificates.tls_config(node)
-        }
+        let mut config = certificates.tls_config();
+        config.revoked_certificates = has_list.then(|| certificates.revocation_list());
+        config
     }
 
     fn count(&self, work: Work) {

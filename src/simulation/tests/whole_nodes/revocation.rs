@@ -96,11 +96,8 @@ impl Member {
                 sleep(arrival.saturating_sub(network.elapsed())).await;
             }
             tracing::info!("revokes {}", name(revocation.member));
-            match self
-                .node
-                .reload_tls_with(self.cluster.tls_config(self.id))
-                .await
-            {
+            let config = self.cluster.tls_config(self.id);
+            match self.node.reload_tls_with(|tls| *tls = config).await {
                 Ok(_) => {}
                 Err(ReloadError::NotRunning) => return,
                 Err(error) => panic!("{} should load the revocation list: {error}", name(self.id)),

@@ -17,7 +17,7 @@ use phalanx_node::messaging::connection::{
 use phalanx_node::transport::Transport;
 use phalanx_node::transport::handshake::SecuredStream;
 use phalanx_node::transport::quic::QuicEndpoint;
-use phalanx_trust::{TlsContext, TlsPem};
+use phalanx_trust::{TlsContext, TlsInputs};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::mpsc;
@@ -195,13 +195,8 @@ async fn quic_port_in_use_fails_to_start(fixture: NodeFixture) {
 /// Opens a bare QUIC connection and returns the dialer's and the listener's ends.
 async fn connect(fixture: &NodeFixture, stream_window: u32) -> (SecuredStream, SecuredStream) {
     fixture.issue("1");
-    let files = fixture.files("1");
-    let pem = TlsPem {
-        certificate_chain: &std::fs::read(files.certificate_chain).unwrap(),
-        private_key: &std::fs::read(files.private_key).unwrap(),
-        ..TlsPem::default()
-    };
-    let trust = TlsContext::from_pem(&pem, crate::support::now()).unwrap().0;
+    let inputs = TlsInputs::new(fixture.credentials("1"));
+    let trust = TlsContext::load(&inputs, crate::support::now()).unwrap().0;
     let [dialer, listener] = ["1", "2"].map(|name| {
         let any = fixture.any_port(name);
         let endpoint = QuicEndpoint::bind(any, fixture.runtime(name), &trust).unwrap();

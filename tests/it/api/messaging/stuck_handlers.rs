@@ -76,7 +76,7 @@ async fn members_sharing_certificate_do_not_block_each_other(fixture: NodeFixtur
     for number in 0..WORKERS {
         let builder = fixture
             .builder(&format!("worker-{number}"))
-            .tls(fixture.files("workers"))
+            .credentials(fixture.credentials("workers"))
             .messaging(options)
             .contact_point(leader.addr());
         workers.push(builder.start().await.unwrap());

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use phalanx_common::Timestamp;
 use phalanx_test_support::repository;
-use phalanx_trust::{CertLoadError, PeerIdentityConfig, PeerRole, TlsConfig, TlsContext};
+use phalanx_trust::{CertLoadError, PeerIdentityConfig, PeerRole, TlsContext, TlsInputs};
 use rustls::pki_types::UnixTime;
 use rustls::time_provider::TimeProvider;
 use serde::Deserialize;
@@ -108,7 +108,7 @@ impl CertCorpus {
     }
 
     /// Loads a node whose clock is stopped at [`Self::now`].
-    pub(crate) fn load(&self, config: &TlsConfig) -> Result<TlsContext, CertLoadError> {
+    pub(crate) fn load(&self, config: &TlsInputs) -> Result<TlsContext, CertLoadError> {
         let (context, _) = TlsContext::load(config, self.now())?;
         Ok(self.with_fixed_clock(&context))
     }
@@ -159,13 +159,11 @@ impl CertCase {
     /// needs either an identity rule or a contact point that the certificate names. One test case
     /// has neither, and is given a rule that matches its certificate.
     pub(crate) fn identity(&self) -> PeerIdentityConfig {
-        let mut rules = PeerIdentityConfig {
-            common_name: self.identity.cn.clone(),
-            dns: self.identity.dns.clone(),
-            ip: self.identity.ip.clone(),
-            uri: self.identity.uri.clone(),
-            ..PeerIdentityConfig::default()
-        };
+        let mut rules = PeerIdentityConfig::default();
+        rules.common_name = self.identity.cn.clone();
+        rules.dns = self.identity.dns.clone();
+        rules.ip = self.identity.ip.clone();
+        rules.uri = self.identity.uri.clone();
         if self.system_roots.is_some() && rules == PeerIdentityConfig::default() {
             rules.common_name = vec!["node[A-C]".to_owned()];
         }

@@ -20,8 +20,8 @@ use std::process::Command;
 use phalanx_common::Timestamp;
 use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_trust::{
-    CertLoadError, ClientAuth, DevCertificates, Passphrase, PeerRole, SystemRoots, TlsConfig,
-    TlsContext, TlsPem, certificates_from_pem,
+    CertLoadError, ClientAuth, Credentials, DevCertificates, Passphrase, PeerRole, SystemRoots,
+    TlsContext, TlsInputs, TlsPem, certificates_from_pem,
 };
 use rustls::HandshakeKind;
 use rustls::pki_types::CertificateDer;
@@ -132,7 +132,7 @@ async fn run_handshake(
             .as_ref()
             .expect("the case should set `own_chain`"),
     ));
-    files.trusted_certificates = verifier_chain.as_ref().map(|file| file.path().to_owned());
+    files.config.trusted_certificates = verifier_chain.as_ref().map(|file| file.path().to_owned());
     let node = corpus.load(&files).ok().map(CertPresenter::Node);
     let files = || CertPresenter::from_files(&corpus.read(case.chain()), &corpus.read(case.key()));
     // As a server, send the file as is. As a client, act like a node, which sends only the path
@@ -247,11 +247,10 @@ fn two_nodes_of_one_ca() -> (TlsContext, TlsContext) {
     let certificates = DevCertificates::new(now()).unwrap();
     let node = |name| {
         let files = certificates.write_node(directory.path(), name).unwrap();
-        let options = TlsConfig {
-            certificate_chain: files.certificate_chain,
-            private_key: files.private_key,
-            ..TlsConfig::default()
-        };
+        let options = TlsInputs::new(Credentials::files(
+            files.certificate_chain,
+            files.private_key,
+        ));
         TlsContext::load(&options, now()).unwrap().0
     };
     (node("one"), node("two"))
@@ -276,8 +275,10 @@ fn run_load(
         return Ok(());
     };
     let mut files = own_files(corpus, chain, case.key());
-    let passphrase = case.passphrase.as_deref();
-    files.passphrase = passphrase.map(|text| Passphrase::Literal(text.into()));
+    if let Some(text) = case.passphrase.as_deref() {
+        let passphrase = Passphrase::Literal(text.into());
+        files.credentials = files.credentials.with_passphrase(passphrase);
+    }
     let loaded = corpus.load(&files);
     if let Err(error) = &loaded {
         check_load_error_text(error)?;
@@ -335,7 +336,7 @@ fn expect_reason(reason: Option<&str>, expected: &[&str]) -> Result<(), String> 
 
 /// Returns the verifier's TLS settings for a case, plus a temporary file that must be kept alive
 /// while they're in use.
-fn verifier_files(corpus: &CertCorpus, case: &CertCase) -> (TlsConfig, Option<NamedTempFile>) {
+fn verifier_files(corpus: &CertCorpus, case: &CertCase) -> (TlsInputs, Option<NamedTempFile>) {
     let mut options = own_files(
         corpus,
         case.own_chain
@@ -345,23 +346,20 @@ fn verifier_files(corpus: &CertCorpus, case: &CertCase) -> (TlsConfig, Option<Na
             .as_deref()
             .expect("the case should set `own_key`"),
     );
-    options.client_auth = ClientAuth::Required;
-    options.peer_identity = case.identity();
+    options.config.client_auth = ClientAuth::Required;
+    options.config.peer_identity = case.identity();
     let extra = corpus.join(&case.trust[1..]);
-    options.trusted_certificates = extra.as_ref().map(|file| file.path().to_owned());
+    options.config.trusted_certificates = extra.as_ref().map(|file| file.path().to_owned());
     if let Some(bundle) = &case.system_roots {
-        options.system_roots = SystemRoots::Bundle(corpus.path(bundle));
+        options.config.system_roots = SystemRoots::Bundle(corpus.path(bundle));
     }
     (options, extra)
 }
 
-fn own_files(corpus: &CertCorpus, chain: &str, key: &str) -> TlsConfig {
-    TlsConfig {
-        certificate_chain: corpus.path(chain),
-        private_key: corpus.path(key),
-        system_roots: SystemRoots::Off,
-        ..TlsConfig::default()
-    }
+fn own_files(corpus: &CertCorpus, chain: &str, key: &str) -> TlsInputs {
+    let mut inputs = TlsInputs::new(Credentials::files(corpus.path(chain), corpus.path(key)));
+    inputs.config.system_roots = SystemRoots::Off;
+    inputs
 }
 
 /// One out of this many handshake cases is also checked with the CLI.

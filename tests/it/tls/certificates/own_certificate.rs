@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use phalanx_trust::{
-    CertFileInspection, ClientAuth, DevCertificates, PeerRole, SystemRoots, TlsConfig, TlsContext,
-    TlsWarning, certificates_from_pem, certificates_to_pem,
+    CertFileInspection, ClientAuth, Credentials, DevCertificates, PeerRole, SystemRoots,
+    TlsContext, TlsInputs, TlsWarning, certificates_from_pem, certificates_to_pem,
 };
 
 use super::manifest::{CertCaseKind, CertCorpus};
@@ -18,7 +18,7 @@ fn node_objects_whenever_peers_refuse_its_certificate() {
     let directory = tempfile::tempdir().unwrap();
     let bystander = DevCertificates::new(now)
         .unwrap()
-        .tls_config("peer")
+        .write_node(directory.path(), "peer")
         .unwrap();
     let mut warned_reasons = BTreeSet::new();
     let setups: BTreeSet<_> = corpus
@@ -32,11 +32,11 @@ fn node_objects_whenever_peers_refuse_its_certificate() {
         let pem = [corpus.read(chain), corpus.read_all(trust)].concat();
         let file = directory.path().join("chain.pem");
         std::fs::write(&file, &pem).unwrap();
-        let options = TlsConfig {
-            certificate_chain: file.clone(),
+        let options = TlsInputs {
+            credentials: Credentials::files(&file, corpus.path(key)),
             ..own_files(&corpus, chain, key)
         };
-        let Ok(inspection) = CertFileInspection::read(&file, Some(&options.private_key), None, now)
+        let Ok(inspection) = CertFileInspection::read(&file, Some(&corpus.path(key)), None, now)
         else {
             assert!(
                 TlsContext::load(&options, now).is_err(),
@@ -69,8 +69,8 @@ fn node_objects_whenever_peers_refuse_its_certificate() {
             certificates_to_pem(&cas[..1]),
         )
         .unwrap();
-        let alone = TlsConfig {
-            certificate_chain: directory.path().join("own.pem"),
+        let alone = TlsInputs {
+            credentials: Credentials::files(directory.path().join("own.pem"), corpus.path(key)),
             ..options.clone()
         };
         let is_self_signed = TlsContext::load(&alone, now)
@@ -78,11 +78,10 @@ fn node_objects_whenever_peers_refuse_its_certificate() {
             .0
             .lists_own_issuer(now);
         cas.retain(|ca| is_self_signed || *ca != own);
-        let mut peer = TlsConfig {
-            system_roots: SystemRoots::Off,
-            ..bystander.clone()
-        };
-        *peer.inline.certificate_chain.as_mut().unwrap() += &certificates_to_pem(&cas);
+        let read = |file| std::fs::read_to_string(file).unwrap();
+        let peer_chain = read(&bystander.certificate_chain) + &certificates_to_pem(&cas);
+        let mut peer = TlsInputs::new(Credentials::pem(peer_chain, read(&bystander.private_key)));
+        peer.config.system_roots = SystemRoots::Off;
         let (peer, _) = TlsContext::load(&peer, now).unwrap();
 
         let refusal = peer.verify_peer(node.chain(), PeerRole::Server, now).err();
@@ -94,10 +93,8 @@ fn node_objects_whenever_peers_refuse_its_certificate() {
         warned_reasons.extend(refusal.map(|refusal| refusal.reason()));
 
         if let Err(refusal) = peer.verify_peer(node.chain(), PeerRole::Client, now) {
-            let mutual = TlsConfig {
-                client_auth: ClientAuth::Required,
-                ..options
-            };
+            let mut mutual = options;
+            mutual.config.client_auth = ClientAuth::Required;
             let is_silent = TlsContext::load(&mutual, now)
                 .is_ok_and(|(_, warnings)| !warnings.iter().any(is_refusal));
             assert!(!is_silent, "{name}: startup should report that {refusal}");

@@ -149,7 +149,10 @@ async fn capture_of_nodes(
             builder = builder.contact_point(contact);
         }
         if let Some(recipe) = recipe {
-            builder = builder.tls(recipe.nodes[number].options());
+            let tls = recipe.nodes[number].options();
+            builder = builder
+                .credentials(tls.credentials)
+                .configure(|config| config.tls = tls.config);
         }
         nodes.push(builder.start().await.unwrap());
     }
