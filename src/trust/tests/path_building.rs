@@ -89,7 +89,7 @@ fn unsupported_critical_extension_is_rejected_with_remedy() {
         (key_usage(0x84), None),
         (
             extension(&[0x55, 0x1d, 36], Critical, &[0x30, 3, 0x80, 1, 0]),
-            Some("policyConstraints 2.5.29.36; nodes cannot enforce policies"),
+            Some("policyConstraints 2.5.29.36; since nodes cannot enforce policies"),
         ),
         (
             extension(
