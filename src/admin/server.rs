@@ -266,8 +266,7 @@ mod tests {
         let admin = AdminServer::bind(&options).await.unwrap();
         let addr = admin.addr().unwrap();
         let builder = Node::builder().member_id("0").bind("127.0.0.1:0");
-        let config = builder.config().unwrap();
-        let (node, events) = Node::start_with(config, Node::events).await.unwrap();
+        let (node, events) = builder.start_with(Node::events).await.unwrap();
         let watched = node.clone();
         let server = tokio::spawn(admin.serve(watched, events));
         let mut clients = JoinSet::new();

@@ -21,7 +21,8 @@ use phalanx_protocol::membership::Membership;
 /// An extra field for a message connection's settings, using the reserved field number.
 const SETTING: [u8; 3] = [0xff, 1, 0xff];
 
-/// Makes `node` behave like the next release. Pass this function to [`Node::start_with`].
+/// Makes `node` behave like the next release. Pass this function to
+/// [`NodeBuilder::start_with`](crate::NodeBuilder::start_with).
 pub fn play(node: &Node) {
     node.shared.core().play_next_release();
 }

@@ -29,7 +29,7 @@ use phalanx_admin::{AdminServer, LEAVE_TIMEOUT};
 use phalanx_config::{ConfigReloadError, LoadedConfig, ReloadableConfig, TrustOverlap};
 use phalanx_gossip::member::Role;
 use phalanx_gossip::wire::refusal::RefusalCode;
-use phalanx_node::{EventStream, Node, StopReason};
+use phalanx_node::{EventStream, Node, NodeBuilder, StopReason};
 
 /// The maximum number of tokio workers. The protocol runs in a single task, so more wouldn't help.
 const WORKERS_MAX: usize = 4;
@@ -198,7 +198,9 @@ async fn start(
         }
         None => None,
     };
-    let started = Node::start_with(config.clone(), Node::events).await;
+    let started = NodeBuilder::from(config.clone())
+        .start_with(Node::events)
+        .await;
     let (node, events) =
         started.map_err(|error| start_failure::from_start_error(&error, settings))?;
     let tcp = match &config.credentials {

@@ -372,9 +372,7 @@ async fn reload_rejects_lost_security_setting() {
     let configuration =
         ReloadableConfig::new(Role::Broker, Some(&file), Vec::new(), loaded.settings);
     let builder = Node::builder().member_id("0").bind("127.0.0.1:0");
-    let (node, _events) = Node::start_with(builder.config().unwrap(), Node::events)
-        .await
-        .unwrap();
+    let (node, _events) = builder.start_with(Node::events).await.unwrap();
     let emptied = ["['']", "''", "", "~"].map(|empty| format!("{RULES}: {empty}"));
     let misplaced = format!("{RULES}: [a]").replace(".security", "");
     for yaml in emptied.into_iter().chain([misplaced, String::new()]) {

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use super::start::start;
 use crate::api::node::Node;
 use crate::config::{NodeConfig, trimmed_elements};
 use crate::error::{ConfigField, ConfigFieldError, StartError};
@@ -222,6 +223,27 @@ impl NodeBuilder {
         trimmed_elements(contacts).fold(self, Self::contact_point)
     }
 
+    /// Sets how many live members, including this node, it must know before it first becomes
+    /// [ready](Node::ready).
+    ///
+    /// Defaults to 1, which lets a node become ready alone if no contact point responds.
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// # use phalanx_node as phalanx;
+    /// # async fn example(builder: phalanx::NodeBuilder) -> Result<(), Box<dyn std::error::Error>> {
+    /// let builder = builder.ready_members(3);
+    /// # Ok(())
+    /// # }
+    /// # phalanx_node::doctest::with_builder(example);
+    /// ```
+    #[doc(alias = "readyMembers")]
+    pub fn ready_members(mut self, count: usize) -> Self {
+        self.config.ready_members = count;
+        self
+    }
+
     /// Sets which members count towards [`Node::quorum`].
     ///
     /// There can be up to seven voters, and every node should be given the same list. A member
@@ -312,12 +334,6 @@ impl NodeBuilder {
         self
     }
 
-    /// Changes settings that have no builder method of their own.
-    pub fn configure(mut self, change: impl FnOnce(&mut NodeConfig)) -> Self {
-        change(&mut self.config);
-        self
-    }
-
     /// Adds a metadata entry, which other members see as soon as the node joins.
     ///
     /// See [`crate::Node::set_metadata`] for the limits.
@@ -376,25 +392,35 @@ impl NodeBuilder {
         self
     }
 
-    /// Returns the configuration built so far, so you can change settings that have no builder
-    /// method.
+    /// Changes settings that have no builder method of their own.
     ///
-    /// # Errors
-    ///
-    /// Returns [`StartError::Invalid`] for the first invalid setting.
+    /// The closure runs immediately and sees everything that has been set or loaded so far. The
+    /// result is validated when the node starts.
     ///
     /// # Examples
     ///
     /// ```
     /// # use phalanx_node as phalanx;
     /// # async fn example(builder: phalanx::NodeBuilder) -> Result<(), Box<dyn std::error::Error>> {
-    /// let mut config = builder.config()?;
-    /// config.ready_members = 3;
-    /// let node = phalanx::Node::start(config).await?;
+    /// let builder = builder.configure(|config| {
+    ///     config.handshake_timeout = std::time::Duration::from_secs(5);
+    ///     config.sockets.receive_buffer = Some(1 << 20);
+    /// });
     /// # Ok(())
     /// # }
     /// # phalanx_node::doctest::with_builder(example);
     /// ```
+    pub fn configure(mut self, change: impl FnOnce(&mut NodeConfig)) -> Self {
+        change(&mut self.config);
+        self
+    }
+
+    /// Returns the configuration without starting a node, so that you can inspect or
+    /// [check](NodeConfig::check) it. `NodeBuilder::from` turns it back into a builder.
+    ///
+    /// # Errors
+    ///
+    /// Returns [`StartError::Invalid`] for the first invalid setting.
     pub fn config(mut self) -> Result<NodeConfig, StartError> {
         if self.requires_member_id && self.config.member_id.is_none() {
             self.record_error(ConfigField::MemberId, ConfigFieldError::Missing);
@@ -406,6 +432,9 @@ impl NodeBuilder {
     }
 
     /// Starts the node, which then joins the cluster in the background.
+    ///
+    /// This returns once the sockets are bound, so use [`Node::ready`] to wait for the join. It
+    /// must be called from a tokio runtime with the time and I/O drivers enabled.
     ///
     /// # Errors
     ///
@@ -424,7 +453,8 @@ impl NodeBuilder {
     /// # phalanx_node::doctest::with_builder(example);
     /// ```
     pub async fn start(self) -> Result<Node, StartError> {
-        Node::start(self.config()?).await
+        let (node, ()) = self.start_with(|_| ()).await?;
+        Ok(node)
     }
 
     /// Starts the node, calling `setup` before any other member can reach it.
@@ -456,7 +486,7 @@ impl NodeBuilder {
         self,
         setup: impl FnOnce(&Node) -> T,
     ) -> Result<(Node, T), StartError> {
-        Node::start_with(self.config()?, setup).await
+        start(self.config()?, setup).await
     }
 
     fn record_error(&mut self, field: ConfigField, source: ConfigFieldError) {
@@ -560,24 +590,15 @@ mod tests {
                 ConfigField::ContactPoints,
             ),
             (
-                |mut builder| {
-                    builder.config.handshake_timeout = Duration::ZERO;
-                    builder
-                },
+                |builder| builder.configure(|config| config.handshake_timeout = Duration::ZERO),
                 ConfigField::HandshakeTimeout,
             ),
             (
-                |mut builder| {
-                    builder.config.reload_interval = Duration::ZERO;
-                    builder
-                },
+                |builder| builder.configure(|config| config.reload_interval = Duration::ZERO),
                 ConfigField::ReloadInterval,
             ),
             (
-                |mut builder| {
-                    builder.config.member_id = None;
-                    builder
-                },
+                |builder| builder.configure(|config| config.member_id = None),
                 ConfigField::MemberId,
             ),
         ];

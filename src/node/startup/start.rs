@@ -61,45 +61,6 @@ impl Node {
     pub fn builder() -> NodeBuilder {
         NodeBuilder::new()
     }
-
-    /// Starts a node from a complete configuration.
-    ///
-    /// This returns once the sockets are bound. The node then joins through its contact points in
-    /// the background, and you can wait for the join with [`Node::joined`]. This function must be
-    /// called from a tokio runtime with the time and I/O drivers enabled.
-    ///
-    /// # Errors
-    ///
-    /// Returns [`StartError`] if a setting is invalid, a file can't be loaded or a port can't be
-    /// bound. No sockets are left open.
-    ///
-    /// # Examples
-    ///
-    /// ```no_run
-    /// # use phalanx_node as phalanx;
-    /// # async fn example() -> Result<(), Box<dyn std::error::Error>> {
-    /// let config = phalanx::NodeConfig::new("1".parse()?);
-    /// let node = phalanx::Node::start(config).await?;
-    /// # Ok(())
-    /// # }
-    /// ```
-    pub async fn start(config: NodeConfig) -> Result<Self, StartError> {
-        let (node, ()) = Self::start_with(config, |_| ()).await?;
-        Ok(node)
-    }
-
-    /// Like [`Node::start`], but calls `setup` before the node joins the cluster. See
-    /// [`NodeBuilder::start_with`].
-    ///
-    /// # Errors
-    ///
-    /// Fails like [`Node::start`], in which case `setup` isn't called.
-    pub async fn start_with<T>(
-        config: NodeConfig,
-        setup: impl FnOnce(&Self) -> T,
-    ) -> Result<(Self, T), StartError> {
-        start(config, setup).await
-    }
 }
 
 impl NodeConfig {
@@ -113,14 +74,14 @@ impl NodeConfig {
     ///
     /// # Errors
     ///
-    /// Returns the same errors as [`Node::start`].
+    /// Returns the same errors as [`NodeBuilder::start`].
     ///
     /// # Examples
     ///
     /// ```
     /// # use phalanx_node as phalanx;
     /// # async fn example(builder: phalanx::NodeBuilder) -> Result<(), Box<dyn std::error::Error>> {
-    /// # let config = builder.config()?;
+    /// let config = builder.config()?;
     /// for warning in config.check().await? {
     ///     eprintln!("warning: {warning}");
     /// }

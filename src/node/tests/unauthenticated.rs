@@ -61,9 +61,8 @@ async fn start(credentials: Option<&Credentials>, id: &str, contact: Option<Sock
     if let Some(contact) = contact {
         builder = builder.contact_point(contact);
     }
-    let mut config = builder.config().unwrap();
-    config.handshake_timeout = HANDSHAKE_TIMEOUT;
-    Node::start(config).await.unwrap()
+    let builder = builder.configure(|config| config.handshake_timeout = HANDSHAKE_TIMEOUT);
+    builder.start().await.unwrap()
 }
 
 async fn wait_for_members(node: &Node, count: usize) {

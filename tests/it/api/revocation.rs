@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use phalanx::options::SwimConfig;
 use phalanx::simulation::{Testbed, for_each_seed};
-use phalanx::{Credentials, Event, Node, StreamItem};
+use phalanx::{Credentials, Event, Node, NodeBuilder, StreamItem};
 use phalanx_common::Timestamp;
 use phalanx_node::AdminHandle;
 use phalanx_test_support::{TestCa, TestCertificate, seeds};
@@ -138,7 +138,7 @@ impl TwoCaPair {
         let node = builder("1", &issue("1", lifetimes[0])?, "2")?;
         let mut config = node.config()?;
         config.trust_overlap = Duration::ZERO;
-        let node = Node::start(config).await?;
+        let node = NodeBuilder::from(config).start().await?;
 
         let certificate = issue("2", lifetimes[1])?;
         // The member must keep sending datagrams long after the node has stopped answering.

@@ -16,7 +16,7 @@ use crate::{FaultEffect, FaultRule, IpProtocol, RuleId, Testbed, for_each_seed};
 use phalanx_common::Timestamp;
 use phalanx_gossip::event::DeathCause;
 use phalanx_gossip::wire::refusal::RefusalCode;
-use phalanx_node::{AdminHandle, Diagnosis, Node, ProblemCode};
+use phalanx_node::{AdminHandle, Diagnosis, Node, NodeBuilder, ProblemCode};
 use phalanx_protocol::membership::CertExpiryPolicy;
 use phalanx_test_support::{TestCa, seeds};
 use phalanx_trust::{CertificateInfo, Credentials, certificates_from_pem};
@@ -159,7 +159,9 @@ fn foreign_cluster_at_old_address_is_ignored() {
 
         let mut config = network.node("2").cluster_name("other").config()?;
         config.contact_points.clear();
-        let _stranger = network.spawn("2", Node::start(config)).await??;
+        let _stranger = network
+            .spawn("2", NodeBuilder::from(config).start())
+            .await??;
         sleep(SETTLE).await;
         assert_problems(&one, &[ProblemCode::MemberExited]);
         Ok(())
@@ -169,9 +171,7 @@ fn foreign_cluster_at_old_address_is_ignored() {
 #[test]
 fn node_is_not_ready_until_members_arrive() {
     for_each_seed(seeds([1]), async |network| {
-        let mut config = network.node("1").config()?;
-        config.ready_members = 2;
-        let one = Node::start(config).await?;
+        let one = network.node("1").ready_members(2).start().await?;
         sleep(SETTLE).await;
         assert_problems(&one, &[ProblemCode::NotReady]);
 
@@ -237,7 +237,10 @@ impl Cluster {
         config.cluster_size = IDS.len();
         config.expired_member = self.policy;
         config.tls.revoked_certificates = Some(self.path(id, "revoked"));
-        let node = self.network.spawn(id, Node::start(config)).await;
+        let node = self
+            .network
+            .spawn(id, NodeBuilder::from(config).start())
+            .await;
         self.nodes.insert(id, node.unwrap().unwrap());
     }
 

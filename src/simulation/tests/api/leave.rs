@@ -16,7 +16,7 @@ use crate::{FaultEffect, FaultRule, IpProtocol, Latency, LossModel, Testbed, for
 use phalanx_gossip::member::{MemberId, MemberState};
 use phalanx_messages::{DeliveryStatus, MessageError};
 use phalanx_node::transport::Transport;
-use phalanx_node::{AdminHandle, HandlerError, Node, NodeConfig, StopReason};
+use phalanx_node::{AdminHandle, HandlerError, Node, NodeBuilder, NodeConfig, StopReason};
 use phalanx_test_support::seeds;
 
 /// Long enough for any leave to finish its work.
@@ -60,8 +60,12 @@ pub(super) async fn cluster<const N: usize>(
     for number in 1..=N {
         let config = config(network, setup, number)?;
         nodes.push(match number {
-            3 => network.spawn(3, Node::start(config)).await??,
-            _ => Node::start(config).await?,
+            3 => {
+                network
+                    .spawn(3, NodeBuilder::from(config).start())
+                    .await??
+            }
+            _ => NodeBuilder::from(config).start().await?,
         });
     }
     serve_echo(&nodes).await?;
@@ -484,7 +488,7 @@ fn timed_out_leave_reports_queued_messages_without_starting_them() {
     for_each_seed(seeds(1..=3), async |network| {
         let mut serial = config(&network, Setup::Tcp, 1)?;
         serial.messaging.handlers_max = NonZeroUsize::MIN;
-        let one = Node::start(serial).await?;
+        let one = NodeBuilder::from(serial).start().await?;
         let started = Arc::new(Mutex::new(0));
         let job = async |started: Arc<Mutex<usize>>, _| {
             *started.lock() += 1;
@@ -554,7 +558,9 @@ fn rolling_restart_under_loss_refuses_no_request() {
                 sleep(millis(300)).await;
                 leave_cleanly(server).await;
                 let echo = |node: &Node| node.messenger().handle("echo", async |_| ()).forever();
-                let (node, ()) = Node::start_with(config(&network, setup, number)?, echo).await?;
+                let (node, ()) = NodeBuilder::from(config(&network, setup, number)?)
+                    .start_with(echo)
+                    .await?;
                 node.joined().await?;
                 tokio::spawn(async move { node.stopped().await });
             }
@@ -613,7 +619,9 @@ fn leave_behind_udp_firewall_is_not_a_death() {
         for (index, node) in nodes.iter_mut().enumerate().skip(3) {
             sleep(secs(1)).await;
             node.leave(TIMEOUT).await;
-            *node = Node::start(config(&network, Setup::Plaintext, index + 1)?).await?;
+            *node = NodeBuilder::from(config(&network, Setup::Plaintext, index + 1)?)
+                .start()
+                .await?;
         }
         sleep(secs(2)).await;
         let transcript = network.transcript();

@@ -14,7 +14,9 @@ use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_gossip::wire::update::{decode_record, record_body};
 use phalanx_messages::{DeliveryStatus, MessageError};
 use phalanx_node::transport::Transport;
-use phalanx_node::{AdminHandle, IncomingStream, Node, Request, StopReason, next_release};
+use phalanx_node::{
+    AdminHandle, IncomingStream, Node, NodeBuilder, Request, StopReason, next_release,
+};
 use phalanx_test_support::seeds;
 
 const MEMBERS: usize = 3;
@@ -59,7 +61,7 @@ impl Program {
             };
             node.messenger().handle_streams("echo", echo).forever();
         };
-        let (node, ()) = Node::start_with(config, register).await?;
+        let (node, ()) = NodeBuilder::from(config).start_with(register).await?;
         let load = tokio::spawn(send_requests(node.clone()));
         Ok(Self {
             node,

@@ -8,7 +8,6 @@ use tokio::time::{sleep, timeout};
 use crate::scenario::{LoadedScenario, SimRunner, run};
 use crate::tests::secs;
 use crate::{FaultEffect, for_each_seed};
-use phalanx_node::Node;
 use phalanx_test_support::{repository, seeds};
 
 /// Runs a scenario once per seed. `steps` is its YAML without the header fields.
@@ -184,9 +183,10 @@ fn requests_succeed_once_link_to_newcomer_opens() {
     for effect in [FaultEffect::Reject, FaultEffect::Cut] {
         for_each_seed(seeds(1..=10), async |network| {
             let start = async |id: u32| {
-                let mut config = network.node(id).config()?;
-                config.contact_points.truncate(3);
-                let node = Node::start(config).await?;
+                let builder = network
+                    .node(id)
+                    .configure(|config| config.contact_points.truncate(3));
+                let node = builder.start().await?;
                 node.messenger().handle("ping", async |_| ()).forever();
                 Ok::<_, Box<dyn std::error::Error + Send + Sync>>(node)
             };

@@ -10,7 +10,7 @@ use tokio::time::sleep;
 
 use crate::tests::{TestResult, secs};
 use crate::{Testbed, for_each_seed};
-use phalanx_node::{DEFAULT_PORT, Node};
+use phalanx_node::{DEFAULT_PORT, Node, NodeBuilder};
 use phalanx_test_support::seeds;
 
 /// How long the cluster may take to recover once DNS and the interfaces are back to normal.
@@ -68,7 +68,7 @@ impl Site {
         config.advertised_host = name.map(str::to_owned);
         let contact = |host| format!("{host}:{DEFAULT_PORT}").parse();
         config.contact_points = contacts.iter().map(contact).collect::<Result<_, _>>()?;
-        Ok(Node::start(config).await?)
+        Ok(NodeBuilder::from(config).start().await?)
     }
 
     async fn start_pair(&self, naming: Naming, contacts: &[&str]) -> TestResult<[Node; 2]> {
@@ -342,7 +342,7 @@ fn node_without_its_address_is_not_ready() {
             // Bind the first node to a specific address.
             let mut config = site.network.node("n1").config()?;
             config.credentials.take_if(|_| !site.has_tls);
-            let one = Node::start(config).await?;
+            let one = NodeBuilder::from(config).start().await?;
             let nodes = [one, site.start("n2", name, &PRIVATE).await?];
             wait_until_whole(&nodes, PRIVATE).await?;
             for (id, private) in NAMES.into_iter().zip(PRIVATE) {
@@ -387,7 +387,7 @@ fn refusal_by_new_answer_ends_readiness() {
         other.credentials.take_if(|_| !site.has_tls);
         other.cluster_name = "other".to_owned();
         other.contact_points.clear();
-        let _other = Node::start(other).await?;
+        let _other = NodeBuilder::from(other).start().await?;
         site.set_dns("peers", PRIVATE[0]);
         let node = site.start("n1", None, &["peers"]).await?;
         node.joined().await?;

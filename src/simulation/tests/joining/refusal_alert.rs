@@ -11,7 +11,7 @@ use tokio::time::sleep;
 use crate::for_each_seed;
 use crate::tests::secs;
 use phalanx_node::runtime::traits::NodeRuntime;
-use phalanx_node::{AdminHandle, DEFAULT_PORT, Node};
+use phalanx_node::{AdminHandle, DEFAULT_PORT, Node, NodeBuilder};
 use phalanx_test_support::{repository, seeds};
 
 /// Returns the refusal codes that the alert ignores.
@@ -31,7 +31,7 @@ fn health_checks_are_not_refusals() {
         for_each_seed(1..=1, async |network| {
             let mut config = network.node("n1").config()?;
             config.credentials.take_if(|_| !has_tls);
-            let node = Node::start(config).await?;
+            let node = NodeBuilder::from(config).start().await?;
             let (checker, _) = network.sockets("checker");
             let connect = || checker.connect(node.addr(), Ipv4Addr::UNSPECIFIED.into());
             drop(connect().await?);
@@ -62,7 +62,7 @@ fn rolling_restart_causes_only_ignored_refusals() {
             config.credentials.take_if(|_| !has_tls);
             let contacts = ids.iter().map(|id| format!("{id}:{DEFAULT_PORT}").parse());
             config.contact_points = contacts.collect::<Result<_, _>>().unwrap();
-            let node = Node::start(config).await.unwrap();
+            let node = NodeBuilder::from(config).start().await.unwrap();
             node.joined().await.unwrap();
             node
         };

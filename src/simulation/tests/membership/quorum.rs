@@ -8,7 +8,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use crate::tests::{TestResult, secs};
 use crate::{Testbed, for_each_seed};
-use phalanx_node::{AdminHandle, Node};
+use phalanx_node::{AdminHandle, Node, NodeBuilder};
 use phalanx_protocol::membership::QuorumStatus::{self, Majority, Minority, Unknown};
 use phalanx_test_support::seeds;
 
@@ -31,7 +31,7 @@ impl VoterCluster {
         if !self.has_tls {
             config.credentials = None;
         }
-        Ok(Node::start(config).await?)
+        Ok(NodeBuilder::from(config).start().await?)
     }
 }
 

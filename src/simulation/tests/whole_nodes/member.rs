@@ -169,7 +169,7 @@ impl Member {
                 next_release::play(node);
             }
         };
-        let (node, ()) = Node::start_with(config, choose_release).await?;
+        let (node, ()) = NodeBuilder::from(config).start_with(choose_release).await?;
         cluster.nodes.lock().insert(name(id), node.clone());
         let life_id = LifeId {
             member: id,

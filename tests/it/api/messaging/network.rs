@@ -12,7 +12,7 @@ use std::time::Duration;
 use phalanx::errors::StreamError;
 use phalanx::options::Transport;
 use phalanx::simulation::{FaultEffect, FaultRule, IpProtocol, RuleId, Testbed};
-use phalanx::{MessagingConfig, Messenger, StartError};
+use phalanx::{MessagingConfig, Messenger, NodeBuilder, StartError};
 use socket2::SockRef;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
@@ -265,7 +265,7 @@ impl ImpairingProxy {
                 .config()
                 .unwrap();
             config.quic_port = Some(0);
-            match phalanx::Node::start(config).await {
+            match NodeBuilder::from(config).start().await {
                 // Another test's server may be using this port for an outgoing connection.
                 Err(StartError::Bind(error)) if error.source.kind() == ErrorKind::AddrInUse => {}
                 started => {

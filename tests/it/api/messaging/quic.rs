@@ -185,9 +185,10 @@ async fn quic_without_tls_fails_to_start(mut fixture: NodeFixture) {
 async fn quic_port_in_use_fails_to_start(fixture: NodeFixture) {
     fixture.issue("1");
     let taken = fixture.runtime("1").bind(fixture.any_port("1")).unwrap();
-    let mut config = fixture.builder("1").config().unwrap();
-    config.quic_port = Some(taken.local_addr().unwrap().port());
-    let error = Node::start(config).await.unwrap_err();
+    let builder = fixture
+        .builder("1")
+        .configure(|config| config.quic_port = Some(taken.local_addr().unwrap().port()));
+    let error = builder.start().await.unwrap_err();
     assert!(matches!(error, StartError::BindQuic(_)), "{error}");
     assert!(error.to_string().contains("UDP (QUIC)"), "{error}");
 }
