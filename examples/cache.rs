@@ -49,7 +49,7 @@ pub(crate) struct Cache {
 
 impl Cache {
     pub(crate) async fn join(node: Node) -> Result<Arc<Self>, BoxError> {
-        node.joined().await?;
+        node.ready().await?;
         let version = node.set_metadata("cache", "here").await?;
         node.wait_metadata_propagated(version, JOIN_TIMEOUT).await?;
         // Wait for every member's metadata, or this node would claim keys that belong to them.

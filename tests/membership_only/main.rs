@@ -23,7 +23,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
         .credentials(Credentials::files(chain, key))
         .start()
         .await?;
-    node.joined().await?;
+    node.ready().await?;
     node.set_metadata("role", "observer").await?;
 
     let mut members = node.member_changes();

@@ -106,7 +106,7 @@ impl BenchFixture {
                 builder = builder.contact_point(contact.addr());
             }
             let node = builder.start().await?;
-            node.joined().await?;
+            node.ready().await?;
             nodes.push(node);
         }
         for node in &nodes {

@@ -128,7 +128,7 @@ async fn serve(options: &CliOptions<'_>) -> Result<(), BoxError> {
         node = node.contact_point(contact);
     }
     let node = node.start().await?;
-    node.joined().await?;
+    node.ready().await?;
 
     let data = Path::new(options["--data"]);
     std::fs::create_dir_all(data)?;

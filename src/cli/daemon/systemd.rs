@@ -16,7 +16,7 @@ const NOTIFY_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Sends the readiness and watchdog notifications until the node stops.
 pub(crate) async fn watch(node: Node) {
-    if node.joined().await.is_err() {
+    if node.ready().await.is_err() {
         return;
     }
     let _ = notify(NotifyState::Ready).await;

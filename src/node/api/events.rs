@@ -293,16 +293,16 @@ mod tests {
             Some(StreamItem::Event(Event::Alone))
         ));
         assert!(events.next().await.is_none());
-        assert_eq!(node.joined().await, Err(NodeStopped(StopReason::Aborted)));
+        assert_eq!(node.ready().await, Err(NodeStopped(StopReason::Aborted)));
         assert_eq!(node.stopped().await, StopReason::Aborted);
     }
 
     #[tokio::test(start_paused = true)]
-    async fn waiting_for_join_succeeds_after_joined_node_stops() {
+    async fn ready_succeeds_after_ready_node_stops() {
         let shared = shared();
         let node = Node::new(Arc::clone(&shared), mpsc::channel(1).0);
         shared.status.send_modify(|status| status.is_ready = true);
         shared.set_stopped(StopReason::Left { acknowledged: 1 });
-        assert_eq!(node.joined().await, Ok(()));
+        assert_eq!(node.ready().await, Ok(()));
     }
 }

@@ -135,7 +135,7 @@ impl Node {
     /// `timeout` are listed in [`DrainResult::unconfirmed`]. Call this method again to keep waiting
     /// for them. Dropping the future doesn't cancel the drain.
     ///
-    /// If the node hasn't joined yet, this waits for [`Node::joined`] first.
+    /// If the node isn't ready yet, this waits for [`Node::ready`] first.
     ///
     /// # Examples
     ///
@@ -160,8 +160,8 @@ impl Node {
 
     /// Waits until every live member has received at least `version` of this node's metadata.
     ///
-    /// The version is the one returned by [`Node::set_metadata`]. If the node hasn't joined yet,
-    /// this waits for [`Node::joined`] first.
+    /// The version is the one returned by [`Node::set_metadata`]. If the node isn't ready yet,
+    /// this waits for [`Node::ready`] first.
     ///
     /// # Errors
     ///
@@ -198,12 +198,12 @@ impl Node {
     async fn wait_propagated(&self, barrier: PropagationBarrier, timeout: Duration) -> DrainResult {
         let mut expiry = pin!(sleep(timeout));
         // There are no members to ask until the node has joined.
-        let has_joined = tokio::select! {
+        let is_ready = tokio::select! {
             biased;
-            joined = self.joined() => joined.is_ok(),
+            ready = self.ready() => ready.is_ok(),
             () = &mut expiry => false,
         };
-        if has_joined {
+        if is_ready {
             return poll_members(&self.shared, barrier, SilentMembers::Wait, expiry).await;
         }
         let core = self.shared.core();

@@ -447,7 +447,7 @@ impl NodeBuilder {
     /// # use phalanx_node as phalanx;
     /// # async fn example(builder: phalanx::NodeBuilder) -> Result<(), Box<dyn std::error::Error>> {
     /// let node = builder.start().await?;
-    /// node.joined().await?;
+    /// node.ready().await?;
     /// # Ok(())
     /// # }
     /// # phalanx_node::doctest::with_builder(example);

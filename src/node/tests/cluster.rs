@@ -98,7 +98,7 @@ impl ProxiedCluster {
         cluster.wait_for_last(previous).await;
         // A node can have a complete view before it reports `Ready`, and the tests count any later
         // events as changes.
-        let joined = cluster.nodes[SIZE - 1].joined();
+        let joined = cluster.nodes[SIZE - 1].ready();
         timeout(TEST_TIMEOUT, joined).await.unwrap().unwrap();
         cluster
     }

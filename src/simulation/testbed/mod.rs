@@ -492,7 +492,7 @@ impl Testbed {
     /// Sets how long the run may take in virtual time, measured from its start. Defaults to 10
     /// minutes.
     ///
-    /// A run that reaches the limit fails with a list of the `wait_until`, `joined` and `wait_for`
+    /// A run that reaches the limit fails with a list of the `wait_until`, `ready` and `wait_for`
     /// calls that were still pending.
     pub fn set_time_limit(&self, limit: Duration) {
         self.time_limit.send_replace(limit);

@@ -77,7 +77,7 @@ async fn identity_rule_binds_certificate_to_member_id(fixture: NodeFixture) {
     };
     let first = start(node("1", "node-1")).await;
     let second = start(node("2", "node-2").contact_point(first.addr())).await;
-    with_timeout(second.joined()).await.unwrap();
+    with_timeout(second.ready()).await.unwrap();
     // The contact point only adds the joiner after the joiner has become ready.
     until_live(&first, 2).await;
     let impostor = start(node("3", "node-2").contact_point(first.addr())).await;
@@ -104,7 +104,7 @@ async fn hostname_verification_rejects_name_mismatch(fixture: NodeFixture) {
     let first = start(node("first", &[&ip("first"), fixture.host_name("first")])).await;
     let by_name = node("2", &[&ip("2")]).contact_point(name_and_port("first", &first));
     let by_name = start(by_name).await;
-    with_timeout(by_name.joined()).await.unwrap();
+    with_timeout(by_name.ready()).await.unwrap();
     let other = start(node("other", &[&ip("other")])).await;
     let misled = node("4", &[&ip("4")]).contact_point(name_and_port("other", &other));
     let misled = start(misled).await;
@@ -203,7 +203,7 @@ async fn until_live(node: &Node, count: usize) {
 
 /// Waits for `node` to be permanently refused and returns the refusal code.
 async fn refusal_code(node: &Node) -> RefusalCode {
-    match with_timeout(node.joined()).await {
+    match with_timeout(node.ready()).await {
         Err(NodeStopped(StopReason::Refused(refusal))) => refusal.code,
         other => panic!("the join should be refused, got {other:?}"),
     }

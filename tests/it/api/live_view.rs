@@ -121,7 +121,7 @@ async fn member_changes_alternate_between_up_and_down(fixture: NodeFixture) {
     nodes[0].set_metadata("role", "api").await.unwrap();
     nodes[1].leave(TEST_TIMEOUT).await;
     let restarted = fixture.start("2", Some(&nodes[0])).await;
-    restarted.joined().await.unwrap();
+    restarted.ready().await.unwrap();
     nodes[0].wait_until(|live| live.len() == 2).await.unwrap();
     expect(&["down 2", "up 2"]).await;
 
@@ -160,7 +160,7 @@ async fn join_refusal_reason_reaches_every_waiting_caller(fixture: NodeFixture) 
     let contact = nodes[0].addr().to_string();
     for (text, debug) in [
         texts(error),
-        texts(refused.joined().await.unwrap_err()),
+        texts(refused.ready().await.unwrap_err()),
         texts(refused.wait_until(|_| true).await.unwrap_err()),
         texts(waiting.unwrap_err()),
         texts(messenger.request(&own, "never", "").await.unwrap_err()),
@@ -217,7 +217,7 @@ async fn draining_member_is_excluded_even_by_concurrent_joiners(fixture: NodeFix
         // Later joiners learn about the drain as they join.
         let joined = joining.await.unwrap();
         for node in &joined {
-            node.joined().await.unwrap();
+            node.ready().await.unwrap();
             assert!(
                 excludes_draining(node),
                 "round {round}: the joiner should exclude the draining member"
@@ -272,7 +272,7 @@ async fn restarted_member_never_shows_stale_metadata(fixture: NodeFixture) {
             .start()
             .await
             .unwrap();
-        three.joined().await.unwrap();
+        three.ready().await.unwrap();
         three
             .wait_metadata_propagated(1, TEST_TIMEOUT)
             .await

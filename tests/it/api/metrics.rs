@@ -15,7 +15,7 @@ node_tests!(Simulated, [plaintext]:
 
 async fn start(fixture: &NodeFixture, id: &str) -> Node {
     let node = fixture.start(id, None).await;
-    node.joined().await.unwrap();
+    node.ready().await.unwrap();
     node
 }
 

@@ -285,7 +285,7 @@ impl NodeFixture {
         for node in &nodes {
             let complete = node.wait_until(|live| live.len() == nodes.len());
             with_timeout(complete).await.unwrap();
-            with_timeout(node.joined()).await.unwrap();
+            with_timeout(node.ready()).await.unwrap();
         }
         nodes
     }

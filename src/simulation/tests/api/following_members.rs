@@ -1,12 +1,14 @@
 //! Tests what a node tells its application about other members: view changes, metadata events and
 //! round-trip times.
 
-use tokio::time::sleep;
+use std::time::Duration;
+
+use tokio::time::{sleep, timeout};
 
 use super::leave::{Setup, cluster, delay, id, millis};
 use crate::for_each_seed;
 use crate::tests::secs;
-use phalanx_node::StreamItem;
+use phalanx_node::{Node, StreamItem};
 use phalanx_protocol::membership::{LiveChange, LiveView};
 use phalanx_test_support::seeds;
 
@@ -127,12 +129,12 @@ fn handlers_exist_before_node_is_live() {
 }
 
 #[test]
-fn joined_node_has_another_live_member() {
+fn ready_node_has_another_live_member() {
     for_each_seed(seeds(1..=10), async |network| {
         let mut nodes = Vec::new();
         for number in 1..=3 {
             let node = network.node(number).metadata("role", "api").start().await?;
-            node.joined().await?;
+            node.ready().await?;
             assert!(
                 node.live().len() >= number.min(2),
                 "member {number} should see a live peer after joining"
@@ -161,6 +163,37 @@ fn first_metadata_key_keeps_member_live() {
             assert_eq!(changes(&previous, &current), [expected]);
             previous = current;
         }
+        Ok(())
+    });
+}
+
+#[test]
+fn drain_leave_and_abort_end_readiness() {
+    for_each_seed(seeds(1..=3), async |network| {
+        let nodes = cluster(&network, Setup::Tcp).await?;
+        assert!(
+            nodes.iter().all(Node::is_ready),
+            "all nodes should be ready"
+        );
+        let [one, two, three] = nodes;
+        delay(&network, millis(20));
+
+        one.drain(secs(5)).await;
+        assert!(!one.is_ready(), "a drained node should not be ready");
+
+        let leave = timeout(millis(1), two.leave(secs(5))).await;
+        assert!(leave.is_err(), "the leave should still be in progress");
+        assert!(!two.is_ready(), "a leaving node should not be ready");
+        two.stopped().await;
+        assert!(!two.is_ready(), "a departed node should not be ready");
+
+        three.abort().await;
+        assert!(!three.is_ready(), "an aborted node should not be ready");
+
+        let four = network.node(4).start().await?;
+        four.drain(Duration::ZERO).await;
+        sleep(secs(5)).await;
+        assert!(!four.is_ready(), "joining should not undo an earlier drain");
         Ok(())
     });
 }

@@ -561,7 +561,7 @@ fn rolling_restart_under_loss_refuses_no_request() {
                 let (node, ()) = NodeBuilder::from(config(&network, setup, number)?)
                     .start_with(echo)
                     .await?;
-                node.joined().await?;
+                node.ready().await?;
                 tokio::spawn(async move { node.stopped().await });
             }
             TestResult::Ok(())

@@ -372,7 +372,7 @@ fn new_contact_points_decide_address() {
             site.network.add_address("n2", ip(PUBLIC[1]));
             let one = site.start("n1", None, &[]).await?;
             let two = site.start("n2", None, first).await?;
-            two.joined().await?;
+            two.ready().await?;
             let later = later.iter().map(|host| format!("{host}:{DEFAULT_PORT}"));
             two.set_contact_points(later).await?;
             wait_until_whole(&[one, two], PRIVATE).await
@@ -390,7 +390,7 @@ fn refusal_by_new_answer_ends_readiness() {
         let _other = NodeBuilder::from(other).start().await?;
         site.set_dns("peers", PRIVATE[0]);
         let node = site.start("n1", None, &["peers"]).await?;
-        node.joined().await?;
+        node.ready().await?;
         for (answer, is_ready) in [(&PRIVATE[..], false), (&PRIVATE[..1], true)] {
             let answer: Vec<_> = answer.iter().copied().map(ip).collect();
             site.network.set_dns("peers", Some(&answer));

@@ -63,7 +63,7 @@ fn rolling_restart_causes_only_ignored_refusals() {
             let contacts = ids.iter().map(|id| format!("{id}:{DEFAULT_PORT}").parse());
             config.contact_points = contacts.collect::<Result<_, _>>().unwrap();
             let node = NodeBuilder::from(config).start().await.unwrap();
-            node.joined().await.unwrap();
+            node.ready().await.unwrap();
             node
         };
         let assert_no_alert = |node: &Node| {

@@ -256,7 +256,7 @@ fn time_limit_names_waits_views_and_faults() {
         let [a, _] = pair(&network).await?;
         network.crash("b");
         let b = network.spawn("b", network.node("b").start()).await??;
-        b.joined().await?;
+        b.ready().await?;
         let wait = async move { b.wait_until(|live| live.len() == 3).await };
         drop(network.spawn("b", wait));
         network.partition(&[&["a"], &["b"]]);
@@ -273,7 +273,7 @@ fn time_limit_names_waits_views_and_faults() {
             "packets cut between a | b",
         ],
     );
-    assert!(!text.contains("`joined`"), "{text}");
+    assert!(!text.contains("`ready`"), "{text}");
     let (_, after_crash) = text.split_once("b: crashes").unwrap();
     assert_contains(after_crash, &["b: starts"]);
 }

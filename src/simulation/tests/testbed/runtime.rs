@@ -58,7 +58,7 @@ fn drain_waits_for_own_pending_joiner() {
             let joiner = joiner.start().await?;
             sleep(step * LATENCY + LATENCY / 2).await;
             assert_eq!(draining.drain(secs(30)).await.unconfirmed, []);
-            joiner.joined().await?;
+            joiner.ready().await?;
             let is_live = joiner.live().get(draining.local().id()).is_some();
             assert!(
                 !is_live,

@@ -230,7 +230,7 @@ async fn http_client_reconnects_to_restarted_member(fixture: NodeFixture) {
     nodes[1].abort().await;
     let restarted = fixture.start("1", Some(&nodes[0])).await;
     let _server = serve(&restarted, Router::new());
-    timeout(TEST_TIMEOUT, restarted.joined())
+    timeout(TEST_TIMEOUT, restarted.ready())
         .await
         .unwrap()
         .unwrap();
