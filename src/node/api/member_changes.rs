@@ -1,30 +1,31 @@
-//! Turns successive live views into a stream of individual members coming and going.
+//! Turns successive live views into a stream of changes to individual members.
 
-use std::collections::VecDeque;
+use std::fmt;
+use std::pin::Pin;
 use std::sync::Arc;
+use std::task::{Context, Poll};
 
-use super::live_view::LiveViewReceiver;
+use futures_util::stream::{self, Stream, StreamExt};
+
 use super::node::Node;
 use phalanx_protocol::membership::{LiveChange, LiveMember, LiveView};
 
-/// A member entering or leaving the [`LiveView`].
+/// A change to one member of the [`LiveView`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum MemberChange {
     /// The member is live and can be given work.
     Up(LiveMember),
+    /// The member is still live, but its metadata has changed. This holds the new values.
+    Updated(LiveMember),
     /// The member has died, left or started draining.
     Down(LiveMember),
 }
 
-/// Reports members as they come and go. Created by [`Node::member_changes`].
+/// A stream of [`MemberChange`]s. Created by [`Node::member_changes`].
 ///
-/// It doesn't keep the node running.
-#[derive(Debug)]
-pub struct MemberChanges {
-    views: LiveViewReceiver,
-    previous: Arc<LiveView>,
-    pending: VecDeque<MemberChange>,
-}
+/// It implements [`Stream`], so it can be used with stream combinators, and it doesn't keep the
+/// node running.
+pub struct MemberChanges(Pin<Box<dyn Stream<Item = MemberChange> + Send + Sync>>);
 
 impl Node {
     /// Follows members as they come and go, starting with an [`Up`](MemberChange::Up) for every
@@ -34,7 +35,9 @@ impl Node {
     /// `Up`. A slow reader may miss a brief absence, but always catches up with the current view.
     /// When the node stops, all remaining members go down and the stream ends.
     ///
-    /// To follow metadata as well, use [`Node::watch`] with [`LiveView::changes_since`].
+    /// While a member is up, metadata changes are reported as [`Updated`](MemberChange::Updated).
+    /// Rapid changes may be coalesced. If you need the previous values too, use [`Node::watch`]
+    /// with [`LiveView::changes_since`].
     ///
     /// # Examples
     ///
@@ -47,6 +50,7 @@ impl Node {
     /// while let Some(change) = changes.next().await {
     ///     match change {
     ///         MemberChange::Up(member) => println!("{} is live", member.id()),
+    ///         MemberChange::Updated(member) => println!("{} has new metadata", member.id()),
     ///         MemberChange::Down(member) => println!("{} is gone", member.id()),
     ///     }
     /// }
@@ -56,11 +60,13 @@ impl Node {
     #[doc(alias = "subscribe")]
     #[must_use]
     pub fn member_changes(&self) -> MemberChanges {
-        MemberChanges {
-            views: self.watch(),
-            previous: Arc::default(),
-            pending: VecDeque::new(),
-        }
+        let initial = (self.watch(), Arc::<LiveView>::default());
+        let batches = stream::unfold(initial, |(mut views, previous)| async move {
+            views.changed().await.ok()?;
+            let current = views.borrow_and_update();
+            Some((changes_between(&previous, &current), (views, current)))
+        });
+        MemberChanges(Box::pin(batches.flat_map(stream::iter).fuse()))
     }
 }
 
@@ -68,21 +74,36 @@ impl MemberChanges {
     /// Waits for the next change. Returns `None` once the node has stopped, and [`Node::stopped`]
     /// then tells you why. This method is cancel-safe.
     pub async fn next(&mut self) -> Option<MemberChange> {
-        while self.pending.is_empty() {
-            self.views.changed().await.ok()?;
-            let current = self.views.borrow_and_update();
-            for change in current.changes_since(&self.previous) {
-                let (down, up) = match change {
-                    LiveChange::Added(member) => (None, Some(member)),
-                    LiveChange::Removed(member) => (Some(member), None),
-                    LiveChange::Restarted { previous, current } => (Some(previous), Some(current)),
-                    LiveChange::Changed { .. } => continue,
-                };
-                self.pending.extend(down.cloned().map(MemberChange::Down));
-                self.pending.extend(up.cloned().map(MemberChange::Up));
-            }
-            self.previous = current;
-        }
-        self.pending.pop_front()
+        self.0.next().await
     }
+}
+
+impl Stream for MemberChanges {
+    type Item = MemberChange;
+
+    fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
+        self.0.poll_next_unpin(context)
+    }
+}
+
+impl fmt::Debug for MemberChanges {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("MemberChanges").finish_non_exhaustive()
+    }
+}
+
+fn changes_between(previous: &LiveView, current: &LiveView) -> Vec<MemberChange> {
+    use MemberChange::{Down, Up, Updated};
+    let mut changes = Vec::new();
+    for change in current.changes_since(previous) {
+        match change {
+            LiveChange::Added(member) => changes.push(Up(member.clone())),
+            LiveChange::Changed { current, .. } => changes.push(Updated(current.clone())),
+            LiveChange::Removed(member) => changes.push(Down(member.clone())),
+            LiveChange::Restarted { previous, current } => {
+                changes.extend([Down(previous.clone()), Up(current.clone())]);
+            }
+        }
+    }
+    changes
 }

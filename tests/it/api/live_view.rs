@@ -109,6 +109,7 @@ async fn member_changes_alternate_between_up_and_down(fixture: NodeFixture) {
         for expected in expected {
             let change = match changes.next().await {
                 Some(MemberChange::Up(member)) => format!("up {}", member.id()),
+                Some(MemberChange::Updated(member)) => format!("updated {}", member.id()),
                 Some(MemberChange::Down(member)) => format!("down {}", member.id()),
                 None => "end".to_owned(),
             };
@@ -117,13 +118,13 @@ async fn member_changes_alternate_between_up_and_down(fixture: NodeFixture) {
     };
     expect(&["up 1", "up 2"]).await;
 
-    // The reader sleeps through a metadata update and a restart, and is only told of the restart.
+    // The reader sleeps through a metadata update and a restart.
     nodes[0].set_metadata("role", "api").await.unwrap();
     nodes[1].leave(TEST_TIMEOUT).await;
     let restarted = fixture.start("2", Some(&nodes[0])).await;
     restarted.ready().await.unwrap();
     nodes[0].wait_until(|live| live.len() == 2).await.unwrap();
-    expect(&["down 2", "up 2"]).await;
+    expect(&["updated 1", "down 2", "up 2"]).await;
 
     restarted.abort().await;
     expect(&["down 2"]).await;

@@ -3,12 +3,13 @@
 
 use std::time::Duration;
 
+use futures_util::StreamExt;
 use tokio::time::{sleep, timeout};
 
 use super::leave::{Setup, cluster, delay, id, millis};
 use crate::for_each_seed;
 use crate::tests::secs;
-use phalanx_node::{Node, StreamItem};
+use phalanx_node::{MemberChange, Node, StreamItem};
 use phalanx_protocol::membership::{LiveChange, LiveView};
 use phalanx_test_support::seeds;
 
@@ -194,6 +195,25 @@ fn drain_leave_and_abort_end_readiness() {
         four.drain(Duration::ZERO).await;
         sleep(secs(5)).await;
         assert!(!four.is_ready(), "joining should not undo an earlier drain");
+        Ok(())
+    });
+}
+
+#[test]
+fn member_changes_stream_metadata_updates() {
+    for_each_seed(seeds(1..=3), async |network| {
+        let [one, two] = cluster(&network, Setup::Tcp).await?;
+        let mut changes = two.member_changes().skip(2);
+        for port in [Some("80"), Some("81"), None] {
+            let idle = timeout(secs(1), changes.next()).await;
+            assert!(idle.is_err(), "expected no change, got {idle:?}");
+            one.update_metadata([("port", port)]).await?;
+            let change = changes.next().await;
+            let Some(MemberChange::Updated(member)) = change else {
+                panic!("expected an update, got {change:?}");
+            };
+            assert_eq!((member.id(), member.get("port")), (one.id(), port));
+        }
         Ok(())
     });
 }
