@@ -196,7 +196,7 @@ pub mod members {
     #[doc(inline)]
     pub use phalanx_gossip::event::DeathCause;
     #[doc(inline)]
-    pub use phalanx_gossip::member::{Generation, MemberRecord, Metadata, Role};
+    pub use phalanx_gossip::member::{Generation, Metadata, Role};
     #[doc(inline)]
     pub use phalanx_gossip::refusal::Refusal;
     #[doc(inline)]

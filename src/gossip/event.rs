@@ -11,8 +11,9 @@ use std::time::Duration;
 
 use serde::{Serialize, Serializer};
 
-use crate::member::{ClusterOrigin, Generation, Incarnation, MemberId, MemberRecord};
+use crate::member::{ClusterOrigin, Generation, Incarnation, MemberId};
 use crate::refusal::Refusal;
+use crate::swim::Member;
 use crate::wire::correlation_id::CorrelationId;
 use crate::wire::refusal::RefusalCode;
 
@@ -32,7 +33,7 @@ macro_rules! events {
         /// MemberSuspected? (MemberLeft | MemberDied MemberLeft?) MemberJoined …`, although
         /// `MemberUpdated` and the two UDP events can occur at any point while the member is live.
         /// No death or return is ever omitted, so you can track which members are live by applying
-        /// the events in order.
+        /// the events in order. A [`Member`] in an event is a snapshot taken just after the change.
         ///
         /// # Examples
         ///
@@ -40,7 +41,7 @@ macro_rules! events {
         /// # use phalanx_gossip::event as phalanx;
         /// # async fn example(event: phalanx::Event) -> Result<(), Box<dyn std::error::Error>> {
         /// match &event {
-        ///     phalanx::Event::MemberJoined(record) => println!("welcome, {}", record.id),
+        ///     phalanx::Event::MemberJoined(member) => println!("welcome, {}", member.id()),
         ///     other => println!("{other}"),
         /// }
         /// # Ok(())
@@ -96,7 +97,7 @@ events! {
     /// No contact point is responding. The node runs alone and keeps trying.
     Alone,
     /// A member's certificate expired. Its connections are refused until it is renewed.
-    CertificateExpired(MemberRecord),
+    CertificateExpired(Member),
     /// This cluster merged with another because a contact point connected them.
     #[non_exhaustive]
     ClustersMerged => clusters_merged {
@@ -128,8 +129,8 @@ events! {
     /// no longer trusted.
     #[non_exhaustive]
     MemberDied => member_died {
-        /// The member's last known record.
-        record: MemberRecord,
+        /// The member that died.
+        member: Member,
         /// What this node knows about the death. Every node reaches its own verdict.
         cause: DeathCause,
     },
@@ -137,23 +138,23 @@ events! {
     MemberForgotten(MemberId),
     /// A member joined or was first discovered. If it has metadata, it enters the live view only
     /// after `MetadataChanged`.
-    MemberJoined(MemberRecord),
+    MemberJoined(Member),
     /// A member left the cluster. This can follow `MemberDied` if the news was delayed.
-    MemberLeft(MemberRecord),
+    MemberLeft(Member),
     /// A suspected member proved that it is alive.
-    MemberRefuted(MemberRecord),
+    MemberRefuted(Member),
     /// A member missed a probe and will be declared dead unless it refutes the suspicion.
     #[non_exhaustive]
     MemberSuspected => member_suspected {
-        /// The suspect's record.
-        record: MemberRecord,
+        /// The suspect.
+        member: Member,
         /// The member that raised the suspicion after a failed probe.
         by: MemberId,
     },
     /// A member's record changed, for example by draining or renewing its certificate. Metadata
     /// changes only cause `MetadataChanged`, and quick restarts cause `MemberDied` and
     /// `MemberJoined`.
-    MemberUpdated(MemberRecord),
+    MemberUpdated(Member),
     /// A member's metadata changed. Rapid changes may be coalesced, but the last is always
     /// reported.
     #[non_exhaustive]
@@ -377,7 +378,7 @@ impl Event {
                     "a member's address now belongs to another cluster; no longer dialing it",
                     format!("member {member}'s address {addr} now belongs to another cluster"),
                 )
-                .with_member(member)
+                .with_id(member)
             },
             // When nodes start together, one of them has to be first. The node logs a warning later
             // if it's still alone.
@@ -386,15 +387,15 @@ impl Event {
                 "no contact point is responding; running alone and retrying",
                 "this node cannot reach any contact point",
             ),
-            Self::CertificateExpired(record) => texts(
+            Self::CertificateExpired(member) => texts(
                 Warning,
                 "a member's certificate has expired; refusing its connections until it is renewed",
                 format!(
                     "member {} has an expired certificate; refusing its connections",
-                    record.id
+                    member.id()
                 ),
             )
-            .with_record(record),
+            .with_member(member),
             Self::ClustersMerged {
                 older,
                 newer,
@@ -435,7 +436,7 @@ impl Event {
                 acknowledged: Some(*acknowledged),
                 ..texts(Info, "left the cluster", "this node left the cluster")
             },
-            Self::MemberDied { record, cause } => EventDetails {
+            Self::MemberDied { member, cause } => EventDetails {
                 death_cause: Some(*cause),
                 code: cause.code(),
                 ..texts(
@@ -443,48 +444,49 @@ impl Event {
                     "member died",
                     format!(
                         "member {} was declared dead ({})",
-                        record.id,
+                        member.id(),
                         cause.phrase()
                     ),
                 )
-                .with_record(record)
+                .with_member(member)
             },
             Self::MemberForgotten(id) => texts(
                 Info,
                 "member forgotten",
                 format!("member {id} was forgotten"),
             )
-            .with_member(id),
-            Self::MemberJoined(record) => texts(
+            .with_id(id),
+            Self::MemberJoined(member) => texts(
                 Info,
                 "member joined",
-                format!("member {} joined", record.id),
+                format!("member {} joined", member.id()),
             )
-            .with_record(record),
-            Self::MemberLeft(record) => {
-                texts(Info, "member left", format!("member {} left", record.id)).with_record(record)
+            .with_member(member),
+            Self::MemberLeft(member) => {
+                texts(Info, "member left", format!("member {} left", member.id()))
+                    .with_member(member)
             }
-            Self::MemberRefuted(record) => texts(
+            Self::MemberRefuted(member) => texts(
                 Info,
                 "member refuted the suspicion",
-                format!("member {} refuted the suspicion", record.id),
+                format!("member {} refuted the suspicion", member.id()),
             )
-            .with_record(record),
-            Self::MemberSuspected { record, by } => EventDetails {
+            .with_member(member),
+            Self::MemberSuspected { member, by } => EventDetails {
                 by: Some(by),
                 ..texts(
                     Warning,
                     "member suspected",
-                    format!("member {} is suspected by member {by}", record.id),
+                    format!("member {} is suspected by member {by}", member.id()),
                 )
-                .with_record(record)
+                .with_member(member)
             },
-            Self::MemberUpdated(record) => texts(
+            Self::MemberUpdated(member) => texts(
                 Info,
                 "member updated",
-                format!("member {} announced a change, such as a drain", record.id),
+                format!("member {} announced a change, such as a drain", member.id()),
             )
-            .with_record(record),
+            .with_member(member),
             Self::MetadataChanged { id, version, keys } => EventDetails {
                 version: Some(*version),
                 keys: Some(keys),
@@ -493,7 +495,7 @@ impl Event {
                     "member metadata changed",
                     format!("member {id} updated its metadata to version {version}"),
                 )
-                .with_member(id)
+                .with_id(id)
             },
             Self::Paused { duration } => EventDetails {
                 duration: Some(*duration),
@@ -605,13 +607,13 @@ impl Event {
                 "member is reachable over UDP again",
                 format!("member {id} is reachable over UDP again"),
             )
-            .with_member(id),
+            .with_id(id),
             Self::UdpUnreachable(id) => texts(
                 Warning,
                 "member is reachable over TCP but not UDP; check for a firewall",
                 format!("member {id} is reachable over TCP but not UDP"),
             )
-            .with_member(id),
+            .with_id(id),
         }
     }
 }
@@ -660,7 +662,7 @@ fn texts(
 }
 
 impl<'a> EventDetails<'a> {
-    fn with_member(self, id: &'a MemberId) -> Self {
+    fn with_id(self, id: &'a MemberId) -> Self {
         Self {
             member: Some(id),
             ..self
@@ -678,12 +680,12 @@ impl<'a> EventDetails<'a> {
         }
     }
 
-    fn with_record(self, record: &'a MemberRecord) -> Self {
+    fn with_member(self, member: &'a Member) -> Self {
         Self {
-            addr: Some(record.addr),
-            generation: Some(record.generation),
-            incarnation: Some(record.incarnation),
-            ..self.with_member(&record.id)
+            addr: Some(member.addr()),
+            generation: Some(member.generation()),
+            incarnation: Some(member.version().incarnation),
+            ..self.with_id(member.id())
         }
     }
 }

@@ -10,8 +10,8 @@ use serde::{Deserialize, Serialize};
 
 use super::{Generation, Incarnation, MemberId, MemberState, MemberVersion};
 
-/// A snapshot of what a member had published about itself when an [`Event`](crate::event::Event)
-/// occurred.
+/// What a member publishes about itself. Applications see it through
+/// [`Member`](crate::swim::Member).
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize)]
 pub struct MemberRecord {
     /// The member's id.
@@ -19,35 +19,28 @@ pub struct MemberRecord {
     /// The member's generation, which increases with every restart.
     pub generation: Generation,
     /// The record's version within its generation.
-    #[doc(hidden)]
     pub incarnation: Incarnation,
     /// Whether the member is active, is draining or has left.
-    #[doc(hidden)]
     pub lifecycle: Lifecycle,
     /// The member's advertised address, used for TCP and, if enabled, UDP.
     pub addr: SocketAddr,
     /// Whether the member accepts UDP datagrams.
-    #[doc(hidden)]
     pub udp: bool,
     /// Whether the member is a broker or a gateway.
     pub role: Role,
     /// The protocol versions the member supports.
-    #[doc(hidden)]
     #[serde(skip)]
     pub protocols: ProtocolRange,
     /// The version and hash of the member's metadata.
-    #[doc(hidden)]
     #[serde(skip)]
     pub metadata: MetadataVersion,
     /// The hash of the member's signed identity, or `None` if TLS is disabled.
-    #[doc(hidden)]
     #[serde(skip)]
     pub identity: Option<IdentityDigest>,
 }
 
 impl MemberRecord {
     /// Returns the record's generation, incarnation and state.
-    #[doc(hidden)]
     #[must_use]
     pub fn version(&self) -> MemberVersion {
         MemberVersion {

@@ -55,8 +55,8 @@ impl Incidents {
     pub(crate) fn record(&mut self, now: Timestamp, core: &Membership, event: &Event) {
         match event {
             Event::MemberDied { cause, .. } => *self.deaths.entry(cause.as_str()).or_default() += 1,
-            Event::MemberJoined(record) | Event::MemberLeft(record) => {
-                self.refused_by.remove(&record.id);
+            Event::MemberJoined(member) | Event::MemberLeft(member) => {
+                self.refused_by.remove(member.id());
             }
             Event::MemberForgotten(id) => {
                 self.refused_by.remove(id);

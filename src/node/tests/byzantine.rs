@@ -106,10 +106,10 @@ impl ByzantineCluster {
             while let Ok(Some(event)) = timeout(Duration::ZERO, stream.next()).await {
                 match event {
                     StreamItem::Event(
-                        Event::MemberDied { record, .. } | Event::MemberLeft(record),
+                        Event::MemberDied { member, .. } | Event::MemberLeft(member),
                     ) => assert!(
-                        !honest.contains(&record.id),
-                        "an honest member was removed: {record:?}"
+                        !honest.contains(member.id()),
+                        "an honest member was removed: {member:?}"
                     ),
                     StreamItem::Lagged(count) => {
                         panic!("the event stream lagged, leaving {count} events unchecked")

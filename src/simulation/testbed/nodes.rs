@@ -113,16 +113,16 @@ impl RunningNode {
         transcript: &mut Transcript,
     ) {
         use MemberState::{Alive, Dead, Left, Suspect};
-        let (record, state, cause) = match event {
-            Event::MemberDied { record, cause, .. } => (record, Dead, (*cause).into()),
-            Event::MemberJoined(record) => (record, Alive, ChangeCause::Joined),
-            Event::MemberLeft(record) => (record, Left, ChangeCause::Left),
-            Event::MemberRefuted(record) => (record, Alive, ChangeCause::Refuted),
-            Event::MemberSuspected { record, by, .. } => {
+        let (member, state, cause) = match event {
+            Event::MemberDied { member, cause, .. } => (member, Dead, (*cause).into()),
+            Event::MemberJoined(member) => (member, Alive, ChangeCause::Joined),
+            Event::MemberLeft(member) => (member, Left, ChangeCause::Left),
+            Event::MemberRefuted(member) => (member, Alive, ChangeCause::Refuted),
+            Event::MemberSuspected { member, by, .. } => {
                 let by = transcript.find(by.as_str());
-                (record, Suspect, ChangeCause::Accused(by))
+                (member, Suspect, ChangeCause::Accused(by))
             }
-            Event::MemberUpdated(record) => (record, Alive, ChangeCause::Updated),
+            Event::MemberUpdated(member) => (member, Alive, ChangeCause::Updated),
             // The transcript has its own entry for the quorum status.
             Event::QuorumGained { .. } => return,
             // Warnings and errors already reach the transcript through the node's log.
@@ -131,7 +131,7 @@ impl RunningNode {
             }
             _ => return,
         };
-        let Some(subject) = transcript.find(record.id.as_str()) else {
+        let Some(subject) = transcript.find(member.id().as_str()) else {
             return;
         };
         let from = self.view.insert(subject, state);
@@ -143,7 +143,7 @@ impl RunningNode {
                 from,
                 to: MemberVersion {
                     state,
-                    ..record.version()
+                    ..member.version()
                 },
                 cause,
                 reported_by: None,

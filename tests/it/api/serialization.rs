@@ -26,6 +26,7 @@ async fn members_and_events_serialize_without_secrets(fixture: NodeFixture) {
             "id": "2",
             "generation": generation,
             "addr": two.addr(),
+            "role": "broker",
             "metadata": {"raw": [255], "zone": "b"},
         })
     );

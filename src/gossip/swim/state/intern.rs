@@ -20,7 +20,7 @@ use crate::wire::update::RecordRef;
 ///
 /// Most updates only touch the first field, so `repr(C)` pins it at the start, close to the encoded
 /// bytes in memory.
-#[derive(Debug)]
+#[derive(Debug, PartialEq, Eq)]
 #[repr(C)]
 pub(crate) struct StoredRecord {
     /// The record exactly as its owner encoded it.

@@ -438,15 +438,15 @@ impl SwimCluster {
         let about = about(&event);
         let seen = &mut self.nodes[node].seen;
         let was = seen.get(&about).copied().map(|(state, _)| state);
-        let (record, legal, becomes) = match &event {
-            Event::MemberJoined(record) => (record, !was.is_some_and(MemberState::is_live), Alive),
-            Event::MemberSuspected { record, .. } => (record, was == Some(Alive), Suspect),
-            Event::MemberRefuted(record) => (record, was == Some(Suspect), Alive),
-            Event::MemberUpdated(record) => (record, was == Some(Alive), Alive),
-            Event::MemberDied { record, .. } => {
-                (record, was.is_some_and(MemberState::is_live), Dead)
+        let (member, legal, becomes) = match &event {
+            Event::MemberJoined(member) => (member, !was.is_some_and(MemberState::is_live), Alive),
+            Event::MemberSuspected { member, .. } => (member, was == Some(Alive), Suspect),
+            Event::MemberRefuted(member) => (member, was == Some(Suspect), Alive),
+            Event::MemberUpdated(member) => (member, was == Some(Alive), Alive),
+            Event::MemberDied { member, .. } => {
+                (member, was.is_some_and(MemberState::is_live), Dead)
             }
-            Event::MemberLeft(record) => (record, was.is_some_and(|was| was != Left), Left),
+            Event::MemberLeft(member) => (member, was.is_some_and(|was| was != Left), Left),
             _ => {
                 self.events.push((self.now, node, event));
                 return;
@@ -458,7 +458,7 @@ impl SwimCluster {
         );
         let version = MemberVersion {
             state: becomes,
-            ..record.version()
+            ..member.version()
         };
         seen.insert(about.clone(), (becomes, version));
         writeln!(self.transcript, "{} n{node} {about} {version}", self.now).unwrap();
@@ -490,12 +490,12 @@ impl SwimCluster {
 
 fn about(event: &Event) -> MemberId {
     match event {
-        Event::MemberRefuted(record)
-        | Event::MemberDied { record, .. }
-        | Event::MemberJoined(record)
-        | Event::MemberLeft(record)
-        | Event::MemberSuspected { record, .. }
-        | Event::MemberUpdated(record) => record.id.clone(),
+        Event::MemberRefuted(member)
+        | Event::MemberDied { member, .. }
+        | Event::MemberJoined(member)
+        | Event::MemberLeft(member)
+        | Event::MemberSuspected { member, .. }
+        | Event::MemberUpdated(member) => member.id().clone(),
         Event::UdpReachable(id) | Event::UdpUnreachable(id) => id.clone(),
         other => panic!("unexpected event from the failure detector: {other:?}"),
     }

@@ -612,10 +612,10 @@ fn member_known_only_through_gossip_is_suspected_before_death() {
     receive(&mut swim, START, "a", &GossipMessage::Gossip, &[gossiped]);
     let actions = run_until(&mut swim, START + Duration::from_secs(60));
     let states = actions.iter().filter_map(|action| match action {
-        SwimAction::Event(Event::MemberSuspected { record, .. }) if record.id == id("b") => {
+        SwimAction::Event(Event::MemberSuspected { member, .. }) if *member.id() == id("b") => {
             Some(MemberState::Suspect)
         }
-        SwimAction::Event(Event::MemberDied { record, .. }) if record.id == id("b") => {
+        SwimAction::Event(Event::MemberDied { member, .. }) if *member.id() == id("b") => {
             Some(MemberState::Dead)
         }
         _ => None,

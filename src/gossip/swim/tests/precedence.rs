@@ -124,18 +124,27 @@ fn new_generation_emits_died_then_joined() {
     let mut swim = swim_with_member_in(MemberState::Alive);
     let newer = record("a", 2, 0);
     gossip(&mut swim, encode_record(&newer, &[]));
-    let died = Event::MemberDied {
-        record: record("a", 1, 1),
-        cause: DeathCause::Replaced,
+    let events = events(&mut swim);
+    let [
+        Event::MemberDied { member, cause },
+        Event::MemberJoined(joined),
+    ] = &events[..]
+    else {
+        panic!("expected a death and a join, got {events:?}");
     };
-    assert_eq!(events(&mut swim), [died, Event::MemberJoined(newer)]);
+    assert_eq!(*member.record(), record("a", 1, 1));
+    assert_eq!(*cause, DeathCause::Replaced);
+    assert_eq!(member.death_cause(), Some(DeathCause::Replaced));
+    assert_eq!(*joined.record(), newer);
 }
 
 #[test]
 fn refutation_cancels_suspicion_timer() {
     let mut swim = swim_with_member_in(MemberState::Suspect);
     gossip(&mut swim, update(MemberState::Alive, 1, 2));
-    assert_eq!(events(&mut swim), [Event::MemberRefuted(record("a", 1, 2))]);
+    let member = swim.member("a").unwrap().clone();
+    assert_eq!(*member.record(), record("a", 1, 2));
+    assert_eq!(events(&mut swim), [Event::MemberRefuted(member)]);
     assert_eq!(swim.view.suspicions.next_timeout(), None);
 }
 
@@ -143,7 +152,9 @@ fn refutation_cancels_suspicion_timer() {
 fn refutation_of_unshared_suspicion_is_not_reported() {
     let mut swim = swim_with_member_in(MemberState::Alive);
     gossip(&mut swim, update(MemberState::Alive, 1, 2));
-    let update = Event::MemberUpdated(record("a", 1, 2));
+    let member = swim.member("a").unwrap().clone();
+    assert_eq!(*member.record(), record("a", 1, 2));
+    let update = Event::MemberUpdated(member);
     assert_eq!(drain(&mut swim), [SwimAction::MinorUpdate(update)]);
 }
 
@@ -155,8 +166,9 @@ fn dead_member_that_leaves_is_reported() {
             &mut swim,
             update(MemberState::Left, generation, incarnation),
         );
-        let record = left("a", generation, incarnation);
-        assert_eq!(events(&mut swim), [Event::MemberLeft(record)]);
+        let member = swim.member("a").unwrap().clone();
+        assert_eq!(*member.record(), left("a", generation, incarnation));
+        assert_eq!(events(&mut swim), [Event::MemberLeft(member)]);
     }
 }
 

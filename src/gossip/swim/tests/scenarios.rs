@@ -198,11 +198,14 @@ fn events_within(cluster: &SwimCluster, group: &[usize]) -> usize {
         .events
         .iter()
         .filter(|(_, node, event)| {
-            let (Event::MemberDied { record, .. } | Event::MemberSuspected { record, .. }) = event
+            let (Event::MemberDied { member, .. } | Event::MemberSuspected { member, .. }) = event
             else {
                 return false;
             };
-            group.contains(node) && group.iter().any(|other| name(*other) == record.id.as_str())
+            group.contains(node)
+                && group
+                    .iter()
+                    .any(|other| name(*other) == member.id().as_str())
         })
         .count()
 }

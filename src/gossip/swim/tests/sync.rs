@@ -151,7 +151,9 @@ fn sync_sends_tombstone_only_if_peer_is_outdated() {
         &mut AcceptAll,
     );
     assert_eq!(reply, Ok(Some(death)));
-    assert_eq!(events(&mut a), [Event::MemberLeft(left("gone", 1, 1))]);
+    let member = a.member("gone").unwrap().clone();
+    assert_eq!(*member.record(), left("gone", 1, 1));
+    assert_eq!(events(&mut a), [Event::MemberLeft(member)]);
 }
 
 #[test]

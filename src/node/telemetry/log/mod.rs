@@ -330,12 +330,12 @@ const fn level_of(severity: Severity) -> Level {
 
 /// Returns the member that an event is about, if a bad link or a struggling process could repeat
 /// the event indefinitely.
-const fn unstable_member(event: &Event) -> Option<&MemberId> {
+fn unstable_member(event: &Event) -> Option<&MemberId> {
     match event {
-        Event::MemberDied { record, .. }
-        | Event::MemberJoined(record)
-        | Event::MemberRefuted(record)
-        | Event::MemberSuspected { record, .. } => Some(&record.id),
+        Event::MemberDied { member, .. }
+        | Event::MemberJoined(member)
+        | Event::MemberRefuted(member)
+        | Event::MemberSuspected { member, .. } => Some(member.id()),
         Event::UdpReachable(id) | Event::UdpUnreachable(id) => Some(id),
         _ => None,
     }

@@ -4,6 +4,7 @@ use super::*;
 use crate::telemetry::log_limiter::{LINES_MAX, WINDOW};
 use phalanx_gossip::event::DeathCause;
 use phalanx_gossip::member::{Lifecycle, MemberRecord, MetadataVersion, ProtocolRange, Role};
+use phalanx_gossip::swim::Member;
 
 /// Returns one of each event that an unstable member can cause.
 fn member_events(id: &str) -> [Event; 6] {
@@ -20,13 +21,14 @@ fn member_events(id: &str) -> [Event; 6] {
         metadata: MetadataVersion::default(),
         identity: None,
     };
+    let member = Member::from(record);
     [
-        Event::UdpUnreachable(record.id.clone()),
-        Event::UdpReachable(record.id.clone()),
-        Event::member_suspected(record.clone(), by),
-        Event::MemberRefuted(record.clone()),
-        Event::member_died(record.clone(), DeathCause::Unresponsive),
-        Event::MemberJoined(record),
+        Event::UdpUnreachable(member.id().clone()),
+        Event::UdpReachable(member.id().clone()),
+        Event::member_suspected(member.clone(), by),
+        Event::MemberRefuted(member.clone()),
+        Event::member_died(member.clone(), DeathCause::Unresponsive),
+        Event::MemberJoined(member),
     ]
 }
 

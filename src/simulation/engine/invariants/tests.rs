@@ -552,8 +552,8 @@ fn kill_on_remote_suspicion(
 ) -> Option<MembershipOutput> {
     let own = world.hosts[node].id();
     match output {
-        MembershipOutput::Event(Event::MemberSuspected { record, by, .. }) if by != *own => {
-            let died = Event::member_died(record, DeathCause::Unresponsive);
+        MembershipOutput::Event(Event::MemberSuspected { member, by, .. }) if by != *own => {
+            let died = Event::member_died(member, DeathCause::Unresponsive);
             Some(MembershipOutput::Event(died))
         }
         _ => Some(output),
@@ -565,11 +565,11 @@ fn declare_suspects_dead(
     node: NodeId,
     output: MembershipOutput,
 ) -> Option<MembershipOutput> {
-    let MembershipOutput::Event(Event::MemberSuspected { record, by, .. }) = output else {
+    let MembershipOutput::Event(Event::MemberSuspected { member, by, .. }) = output else {
         return Some(output);
     };
-    let died = Event::member_died(record.clone(), DeathCause::Unresponsive);
-    let suspected = Event::member_suspected(record, by);
+    let died = Event::member_died(member.clone(), DeathCause::Unresponsive);
+    let suspected = Event::member_suspected(member, by);
     world.handle_output(node, MembershipOutput::Event(suspected));
     Some(MembershipOutput::Event(died))
 }
@@ -606,13 +606,14 @@ fn inflate_remote_incarnations(
     output: MembershipOutput,
 ) -> Option<MembershipOutput> {
     Some(match output {
-        MembershipOutput::Event(Event::MemberJoined(record)) => {
+        MembershipOutput::Event(Event::MemberJoined(member)) => {
+            let record = member.record().clone();
             let incarnation = Incarnation::new(record.incarnation.get() + 1);
             let record = MemberRecord {
                 incarnation,
                 ..record
             };
-            MembershipOutput::Event(Event::MemberJoined(record))
+            MembershipOutput::Event(Event::MemberJoined(record.into()))
         }
         other => other,
     })
@@ -623,12 +624,12 @@ fn report_joiners_as_left(
     node: NodeId,
     output: MembershipOutput,
 ) -> Option<MembershipOutput> {
-    let MembershipOutput::Event(Event::MemberJoined(record)) = output else {
+    let MembershipOutput::Event(Event::MemberJoined(member)) = output else {
         return Some(output);
     };
-    let joined = Event::MemberJoined(record.clone());
+    let joined = Event::MemberJoined(member.clone());
     world.handle_output(node, MembershipOutput::Event(joined));
-    Some(MembershipOutput::Event(Event::MemberLeft(record)))
+    Some(MembershipOutput::Event(Event::MemberLeft(member)))
 }
 
 fn drop_leave_events(
@@ -652,12 +653,12 @@ fn report_dead_as_alive(
     node: NodeId,
     output: MembershipOutput,
 ) -> Option<MembershipOutput> {
-    let MembershipOutput::Event(Event::MemberDied { record, cause, .. }) = output else {
+    let MembershipOutput::Event(Event::MemberDied { member, cause, .. }) = output else {
         return Some(output);
     };
-    let died = Event::member_died(record.clone(), cause);
+    let died = Event::member_died(member.clone(), cause);
     world.handle_output(node, MembershipOutput::Event(died));
-    Some(MembershipOutput::Event(Event::MemberJoined(record)))
+    Some(MembershipOutput::Event(Event::MemberJoined(member)))
 }
 
 fn suppress_death_events(
@@ -678,16 +679,17 @@ fn report_previous_version(
     node: NodeId,
     output: MembershipOutput,
 ) -> Option<MembershipOutput> {
-    let MembershipOutput::SuppressedEvent(Event::MemberUpdated(record)) = output else {
+    let MembershipOutput::SuppressedEvent(Event::MemberUpdated(member)) = output else {
         return Some(output);
     };
-    let updated = Event::MemberUpdated(record.clone());
+    let record = member.record().clone();
+    let updated = Event::MemberUpdated(member);
     world.handle_output(node, MembershipOutput::Event(updated));
     let before = MemberRecord {
         incarnation: Incarnation::new(record.incarnation.get() - 1),
         ..record
     };
-    Some(MembershipOutput::Event(Event::MemberUpdated(before)))
+    Some(MembershipOutput::Event(Event::MemberUpdated(before.into())))
 }
 
 fn suspect_without_probe(
@@ -701,8 +703,8 @@ fn suspect_without_probe(
     let core = world.membership(node)?;
     let is_alive = |member: &&Member| member.state() == MemberState::Alive;
     let alive = core.swim().members().find(is_alive);
-    let suspected = alive
-        .map(|alive| Event::member_suspected(alive.record().clone(), core.local().id().clone()));
+    let suspected =
+        alive.map(|alive| Event::member_suspected(alive.clone(), core.local().id().clone()));
     if let Some(suspected) = suspected {
         world.handle_output(node, MembershipOutput::Event(suspected));
     }

@@ -9,6 +9,7 @@ use tokio::time::{sleep, timeout};
 use super::leave::{Setup, cluster, delay, id, millis};
 use crate::for_each_seed;
 use crate::tests::secs;
+use phalanx_gossip::member::Role;
 use phalanx_node::{MemberChange, Node, StreamItem};
 use phalanx_protocol::membership::{LiveChange, LiveView};
 use phalanx_test_support::seeds;
@@ -214,6 +215,19 @@ fn member_changes_stream_metadata_updates() {
             };
             assert_eq!((member.id(), member.get("port")), (one.id(), port));
         }
+        Ok(())
+    });
+}
+
+#[test]
+fn role_filter_keeps_keys_off_gateways() {
+    for_each_seed(seeds([1]), async |network| {
+        let broker = network.node(1).start().await?;
+        let gateway = network.node(2).role(Role::Gateway).start().await?;
+        let live = broker.wait_until(|live| live.len() == 2).await?;
+        assert_eq!(live.owner("apple").unwrap().id(), gateway.id());
+        let brokers = live.filter(|member| member.role() == Role::Broker);
+        assert_eq!(brokers.owner("apple").unwrap().id(), broker.id());
         Ok(())
     });
 }

@@ -11,7 +11,7 @@ const ROUNDS: usize = 5;
 fn take_events_about(network: &mut Network, node: NodeId, subject: NodeId) -> Vec<&'static str> {
     let id = network.world.hosts[subject].options().local.id.clone();
     let is_relevant = |event: &Event| match event {
-        Event::MemberDied { record, .. } | Event::MemberJoined(record) => record.id == id,
+        Event::MemberDied { member, .. } | Event::MemberJoined(member) => *member.id() == id,
         _ => false,
     };
     let events = network

@@ -363,10 +363,10 @@ impl Member {
             let now = self.cluster.network.elapsed();
             match event {
                 Event::LeaveFinished { .. } => self.record(|life| life.left_at = now),
-                Event::MemberDied { record, .. } => {
+                Event::MemberDied { member, .. } => {
                     let dead = LifeId {
-                        member: number(&record.id),
-                        generation: record.generation,
+                        member: number(member.id()),
+                        generation: member.generation(),
                     };
                     self.record(|life| life.death_events.push((now, dead)));
                 }

@@ -116,7 +116,7 @@ impl Member {
         loop {
             let has_joined = match timeout(POLL_INTERVAL, events.next()).await {
                 Ok(None) => return,
-                Ok(Some(StreamItem::Event(Event::MemberJoined(record)))) => record.id == id,
+                Ok(Some(StreamItem::Event(Event::MemberJoined(member)))) => *member.id() == id,
                 _ => false,
             };
             let is_connected = self.node.connections().iter().any(|it| it.member == id);
