@@ -116,8 +116,6 @@
 #[doc(no_inline)]
 pub use bytes::Bytes;
 #[doc(inline)]
-pub use phalanx_common::Timestamp;
-#[doc(inline)]
 pub use phalanx_gossip::event::Event;
 #[doc(inline)]
 pub use phalanx_gossip::member::{MemberId, MemberState};

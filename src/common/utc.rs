@@ -1,7 +1,7 @@
 //! Formatting and parsing for dates such as `2022-11-11T22:25:28Z`, as used in messages and JSON.
 
 use std::fmt;
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
@@ -32,9 +32,24 @@ impl UtcDateTime {
 impl fmt::Display for UtcDateTime {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         // Peers can send arbitrary times. humantime fails to format anything past year 9999, which
-        // would make `to_string` panic.
-        let time = UNIX_EPOCH + Duration::from_secs(self.0.as_secs().min(SECS_MAX));
+        // would make `to_string` panic if the conversion didn't clamp.
+        let time = SystemTime::from(self.0);
         write!(f, "{}", humantime::format_rfc3339_seconds(time))
+    }
+}
+
+/// Clamps the time to the year 9999, which `SystemTime` can represent on every platform.
+impl From<Timestamp> for SystemTime {
+    fn from(time: Timestamp) -> Self {
+        let time = time.min(Timestamp::from_secs(SECS_MAX));
+        UNIX_EPOCH + Duration::from_micros(time.as_micros())
+    }
+}
+
+/// Clamps times before 1970 to the epoch.
+impl From<SystemTime> for Timestamp {
+    fn from(time: SystemTime) -> Self {
+        Self::ZERO + time.duration_since(UNIX_EPOCH).unwrap_or_default()
     }
 }
 
@@ -78,6 +93,14 @@ mod tests {
                 Some(Timestamp::from_secs(secs))
             );
         }
+    }
+
+    #[test]
+    fn system_time_conversion_keeps_microseconds() {
+        let timestamp = Timestamp::from_micros(1_668_205_528_000_001);
+        let time = UNIX_EPOCH + Duration::new(1_668_205_528, 1_000);
+        assert_eq!(SystemTime::from(timestamp), time);
+        assert_eq!(Timestamp::from(time), timestamp);
     }
 
     #[test]

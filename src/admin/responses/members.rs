@@ -193,13 +193,14 @@ pub struct TlsParametersView {
 impl MemberView {
     pub(crate) fn new(member: &Member, is_self: bool) -> Self {
         let record = member.record();
+        let since = Timestamp::from(member.since());
         // The local node has been alive since its generation began, even if it has published newer
         // records since.
         let since = match member.state() {
-            MemberState::Alive if is_self => member
-                .since()
-                .min(Timestamp::from_millis(record.generation.get())),
-            _ => member.since(),
+            MemberState::Alive if is_self => {
+                since.min(Timestamp::from_millis(record.generation.get()))
+            }
+            _ => since,
         };
         Self {
             id: record.id.as_str().to_owned(),

@@ -21,7 +21,7 @@ pub const MEMBER_ID_LEN_MAX: usize = 64;
 /// # use phalanx_gossip::member as phalanx;
 /// # fn example() -> Result<(), Box<dyn std::error::Error>> {
 /// let id: phalanx::MemberId = "api-1".parse()?;
-/// assert_eq!(id.as_str(), "api-1");
+/// assert_eq!(id, "api-1");
 /// # Ok(())
 /// # }
 /// # example().unwrap();
@@ -124,6 +124,30 @@ impl AsRef<Self> for MemberId {
 impl AsRef<str> for MemberId {
     fn as_ref(&self) -> &str {
         &self.0
+    }
+}
+
+impl PartialEq<str> for MemberId {
+    fn eq(&self, other: &str) -> bool {
+        self.as_str() == other
+    }
+}
+
+impl PartialEq<&str> for MemberId {
+    fn eq(&self, other: &&str) -> bool {
+        self.as_str() == *other
+    }
+}
+
+impl PartialEq<MemberId> for str {
+    fn eq(&self, other: &MemberId) -> bool {
+        self == other.as_str()
+    }
+}
+
+impl PartialEq<MemberId> for &str {
+    fn eq(&self, other: &MemberId) -> bool {
+        *self == other.as_str()
     }
 }
 

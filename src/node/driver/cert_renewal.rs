@@ -175,13 +175,13 @@ impl Driver {
         ReloadOutcome {
             is_renewed: waiting.is_none() && *files.leaf_sha256().as_bytes() != before,
             subject: files.subject(),
-            not_after: files.not_after(),
+            not_after: files.not_after().into(),
             anchors: rotation.current().anchor_count(),
             previous_anchors: rotation.current().previous_anchors().count(),
             waiting_for: waiting
                 .map(|waiting| waiting.rejected_by.keys().cloned().collect())
                 .unwrap_or_default(),
-            deadline: waiting.map(|waiting| waiting.latest),
+            deadline: waiting.map(|waiting| waiting.latest.into()),
             distrusted,
         }
     }

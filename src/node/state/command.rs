@@ -1,7 +1,7 @@
 //! The commands that handles send to the driver and to the certificate reloader.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use tokio::sync::oneshot;
 
@@ -63,7 +63,7 @@ pub struct ReloadOutcome {
     /// The subject of the certificate that is now in the files.
     pub subject: String,
     /// The end of that certificate's validity period, inclusive.
-    pub not_after: Timestamp,
+    pub not_after: SystemTime,
     /// The number of trusted certificates.
     pub anchors: usize,
     /// How many trusted certificates are no longer in the files. They remain trusted until no
@@ -74,7 +74,7 @@ pub struct ReloadOutcome {
     pub waiting_for: Vec<MemberId>,
     /// When the node will switch to the new certificate even if members still reject it. Only set
     /// while the node is waiting for members.
-    pub deadline: Option<Timestamp>,
+    pub deadline: Option<SystemTime>,
     /// The members that are now locked out, whether by this reload or earlier, and why.
     pub distrusted: BTreeMap<MemberId, RefusalCode>,
 }

@@ -212,7 +212,7 @@ async fn draining_member_is_excluded_even_by_concurrent_joiners(fixture: NodeFix
         });
         let drained = draining.drain(TEST_TIMEOUT).await;
         let excludes_draining = |node: &Node| !sees_live(node, &draining);
-        assert_eq!(drained.unconfirmed, []);
+        assert!(drained.unconfirmed.is_empty(), "{drained:?}");
         assert!(drained.acknowledged >= nodes.len());
         assert!(nodes.iter().all(excludes_draining) && excludes_draining(&draining));
         // Later joiners learn about the drain as they join.

@@ -104,7 +104,8 @@ fn slow_handler_delays_no_other_subject() {
             let outcomes = messenger.broadcast([&to], "quick", "x").join_all();
             assert_eq!(outcomes.await, [(id(2), Ok(()))]);
             assert_eq!(*count.lock(), 2);
-            assert_eq!(one.drain(secs(1)).await.unconfirmed, []);
+            let drained = one.drain(secs(1)).await;
+            assert!(drained.unconfirmed.is_empty(), "{drained:?}");
             Ok(())
         });
     }

@@ -231,3 +231,28 @@ fn role_filter_keeps_keys_off_gateways() {
         Ok(())
     });
 }
+
+#[test]
+fn member_lookups_accept_strings() {
+    for_each_seed(seeds([1]), async |network| {
+        let [one, two] = cluster(&network, Setup::Tcp).await?;
+        assert_eq!(one.live().get("2").unwrap().addr(), two.addr());
+        assert_eq!(one.member("2").unwrap().id(), "2");
+        assert_ne!("1", *two.id());
+        for unknown in ["3", "not an id"] {
+            assert_eq!(one.live().get(unknown), None);
+            assert_eq!(one.member(unknown), None);
+        }
+        Ok(())
+    });
+}
+
+#[test]
+fn node_debug_output_is_one_line() {
+    for_each_seed(seeds([1]), async |network| {
+        let node = network.node(1).start().await?;
+        let expected = format!(r#"Node {{ id: "1", addr: {}, .. }}"#, node.addr());
+        assert_eq!(format!("{node:?}"), expected);
+        Ok(())
+    });
+}

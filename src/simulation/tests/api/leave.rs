@@ -430,7 +430,8 @@ fn drain_waits_for_last_metadata() {
         one.set_metadata("position", "1").await?;
         one.set_metadata("position", "2").await?;
         let drained = async {
-            assert_eq!(one.drain(TIMEOUT).await.unconfirmed, []);
+            let drained = one.drain(TIMEOUT).await;
+            assert!(drained.unconfirmed.is_empty(), "{drained:?}");
             value(&two, 1, "position")
         };
         // Prove that the record arrives before the metadata. Otherwise the test would pass even if

@@ -57,7 +57,8 @@ fn drain_waits_for_own_pending_joiner() {
             network.add_rule(FaultRule::everywhere(None, slow));
             let joiner = joiner.start().await?;
             sleep(step * LATENCY + LATENCY / 2).await;
-            assert_eq!(draining.drain(secs(30)).await.unconfirmed, []);
+            let drained = draining.drain(secs(30)).await;
+            assert!(drained.unconfirmed.is_empty(), "{drained:?}");
             joiner.ready().await?;
             let is_live = joiner.live().get(draining.local().id()).is_some();
             assert!(
