@@ -174,14 +174,14 @@ pub mod config {
 /// the crate root.
 pub mod errors {
     #[doc(inline)]
-    pub use phalanx_gossip::member::{ContactPointError, MemberIdError, MetadataError};
+    pub use phalanx_gossip::member::{ContactPointError, HostError, MemberIdError, MetadataError};
     #[cfg(feature = "messaging")]
     #[doc(inline)]
     pub use phalanx_messages::StreamError;
     #[doc(inline)]
     pub use phalanx_node::transport::tcp::BindError;
     #[doc(inline)]
-    pub use phalanx_node::{PropagationError, ReloadError, TokenLoadError};
+    pub use phalanx_node::{ConfigField, PropagationError, ReloadError, TokenLoadError};
     #[doc(inline)]
     pub use phalanx_trust::CertLoadError;
 

@@ -5,7 +5,7 @@ use std::{fmt, io};
 
 use super::schema::SettingKey;
 use crate::lint::unknown_keys::UnknownName;
-use crate::source::origin::{FilePosition, SettingSource};
+use crate::source::origin::SettingSource;
 
 /// Error returned when the configuration can't be read or is invalid. Its message lists every
 /// problem, one per line.
@@ -14,7 +14,7 @@ use crate::source::origin::{FilePosition, SettingSource};
 pub enum ConfigError {
     /// The file could not be read.
     #[error("cannot read configuration file {}", file.display())]
-    #[doc(hidden)]
+    #[non_exhaustive]
     Read {
         /// The file's absolute path.
         file: PathBuf,
@@ -23,13 +23,15 @@ pub enum ConfigError {
         cause: io::Error,
     },
     /// The file is not valid YAML.
-    #[error("{}:{at}: invalid YAML: {message}", file.display())]
-    #[doc(hidden)]
+    #[error("{}:{line}:{column}: invalid YAML: {message}", file.display())]
+    #[non_exhaustive]
     Syntax {
         /// The file's path.
         file: PathBuf,
-        /// Where the error occurred.
-        at: FilePosition,
+        /// The line number, starting at 1.
+        line: usize,
+        /// The column in characters, starting at 1.
+        column: usize,
         /// The parser's error message.
         message: String,
     },

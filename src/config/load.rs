@@ -204,7 +204,8 @@ fn parse_file(file: &Path) -> Result<YamlNode, ConfigError> {
     })?;
     yaml::parse(&text).map_err(|YamlSyntaxError { at, message }| ConfigError::Syntax {
         file: file.to_owned(),
-        at,
+        line: at.line,
+        column: at.column,
         message,
     })
 }

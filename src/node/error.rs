@@ -7,7 +7,6 @@ use std::net::IpAddr;
 
 use crate::security::join_token::TokenLoadError;
 use crate::transport::tcp::BindError;
-use phalanx_common::ErrorChain;
 use phalanx_gossip::member::MemberIdError;
 use phalanx_gossip::member::{ContactPointError, MetadataError};
 use phalanx_gossip::refusal::Refusal;
@@ -93,7 +92,7 @@ impl ConfigField {
     pub(super) fn invalid(self) -> impl FnOnce(ConfigFieldError) -> StartError {
         move |source| StartError::Invalid {
             field: self,
-            source,
+            source: Box::new(source),
         }
     }
 }
@@ -187,34 +186,38 @@ impl ConfigFieldError {
 
 /// Error returned when a node fails to start.
 ///
-/// Nothing has been sent to other nodes, and no sockets are left open. The error message includes
-/// the whole chain of causes, since it is often all that an application prints. `Debug` adds the
-/// [remedy](Self::remedy), so returning the error from `main` shows that too.
+/// Nothing has been sent to other nodes, and no sockets are left open. `Display` says what failed,
+/// [`source`](Error::source) says why, and [`remedy`](Self::remedy) suggests a fix. `Debug` prints
+/// all three on one line, which is what you see if `main` returns the error, boxed or not.
+#[derive(thiserror::Error)]
 #[non_exhaustive]
 pub enum StartError {
     /// The port is in use, or the address doesn't belong to this machine.
-    Bind(BindError),
+    #[error(transparent)]
+    Bind(#[from] BindError),
     /// The QUIC port is in use, or the process isn't allowed to bind it.
+    #[error(transparent)]
     BindQuic(BindError),
     /// The operating system failed to provide random bytes.
-    Entropy(io::Error),
+    #[error("failed to get random bytes from the operating system")]
+    Entropy(#[source] io::Error),
     /// A setting is invalid.
+    #[error("invalid {field}")]
     #[non_exhaustive]
     Invalid {
         /// The invalid setting.
-        #[doc(hidden)]
         field: ConfigField,
         /// What is wrong with it.
-        #[doc(hidden)]
-        source: ConfigFieldError,
+        source: Box<dyn Error + Send + Sync>,
     },
     /// The settings call for TLS, but the node was given no certificate and key.
+    #[error("the settings require TLS, but this node has no credentials")]
     MissingCredentials,
     /// A host name couldn't be resolved.
+    #[error("failed to resolve {field} `{host}`")]
     #[non_exhaustive]
     Resolve {
         /// The setting that contains the name.
-        #[doc(hidden)]
         field: ConfigField,
         /// The host name that was looked up.
         host: String,
@@ -222,66 +225,16 @@ pub enum StartError {
         source: io::Error,
     },
     /// The join token is unreadable or invalid.
-    Token(TokenLoadError),
+    #[error(transparent)]
+    Token(#[from] TokenLoadError),
     /// A certificate or private key is unreadable or invalid.
-    Tls(CertLoadError),
-}
-
-impl fmt::Display for StartError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let cause: &dyn Error = match self {
-            Self::Bind(error) | Self::BindQuic(error) => error,
-            Self::Entropy(error) => {
-                f.write_str("failed to get random bytes from the operating system: ")?;
-                error
-            }
-            Self::Invalid { field, source } => {
-                write!(f, "invalid {field}: ")?;
-                source
-            }
-            Self::Resolve {
-                field,
-                host,
-                source,
-            } => {
-                write!(f, "failed to resolve {field} `{host}`: ")?;
-                source
-            }
-            Self::MissingCredentials => {
-                return f.write_str("the settings require TLS, but this node has no credentials");
-            }
-            Self::Token(error) => error,
-            Self::Tls(error) => error,
-        };
-        ErrorChain(cause).fmt(f)
-    }
-}
-
-/// `source` returns `None` because the message already includes every cause.
-impl Error for StartError {}
-
-impl From<BindError> for StartError {
-    fn from(error: BindError) -> Self {
-        Self::Bind(error)
-    }
-}
-
-impl From<TokenLoadError> for StartError {
-    fn from(error: TokenLoadError) -> Self {
-        Self::Token(error)
-    }
-}
-
-impl From<CertLoadError> for StartError {
-    fn from(error: CertLoadError) -> Self {
-        Self::Tls(error)
-    }
+    #[error(transparent)]
+    Tls(#[from] CertLoadError),
 }
 
 impl StartError {
     /// Returns the [`super::NodeConfig`] field at fault, if any. For TLS errors, the
     /// [`CertLoadError`] names the setting instead.
-    #[doc(hidden)]
     #[must_use]
     pub const fn field(&self) -> Option<ConfigField> {
         match self {
@@ -318,9 +271,13 @@ impl StartError {
             Self::Tls(error) => return error.remedy(),
             Self::Invalid {
                 field: ConfigField::MemberId,
-                source: ConfigFieldError::Missing,
-            } => Some("set a unique id with `NodeBuilder::member_id`"),
-            Self::Invalid { source, .. } => source.remedy(),
+                source,
+            } if source.downcast_ref() == Some(&ConfigFieldError::Missing) => {
+                Some("set a unique id with `NodeBuilder::member_id`")
+            }
+            Self::Invalid { source, .. } => {
+                source.downcast_ref().and_then(ConfigFieldError::remedy)
+            }
             Self::Entropy(_) => None,
         };
         remedy.map(str::to_owned)
@@ -516,11 +473,16 @@ mod tests {
     use phalanx_trust::VerifyError;
 
     #[tokio::test]
-    async fn start_error_prints_cause_once() {
+    async fn boxed_start_error_prints_cause_and_remedy() {
         let error = Node::builder().start().await.unwrap_err();
-        let text = "invalid member id: a value is required";
-        assert_eq!(error.to_string(), text);
-        assert!(error.remedy().unwrap().contains("member_id"));
+        assert_eq!(error.to_string(), "invalid member id");
+        assert_eq!(error.source().unwrap().to_string(), "a value is required");
+        // This is how `main` prints the error that it returns.
+        let boxed: Box<dyn Error> = error.into();
+        assert_eq!(
+            format!("{boxed:?}"),
+            "invalid member id: a value is required; set a unique id with `NodeBuilder::member_id`"
+        );
 
         let one = Node::builder()
             .member_id("1")
@@ -530,7 +492,10 @@ mod tests {
             .unwrap();
         let two = Node::builder().member_id("2").bind(one.addr());
         let error = two.start().await.unwrap_err();
-        let text = error.to_string();
+        let source: &io::Error = error.source().unwrap().downcast_ref().unwrap();
+        assert_eq!(source.kind(), io::ErrorKind::AddrInUse);
+        let text = format!("{:?}", Box::<dyn Error>::from(error));
+        assert!(text.ends_with("choose another port"), "{text}");
         let cause = "address already in use";
         assert_eq!(text.to_lowercase().matches(cause).count(), 1, "{text}");
     }

@@ -23,7 +23,7 @@ pub struct ContactPoint {
 pub enum ContactPointError {
     /// The host is not a valid name or IP address.
     #[error(transparent)]
-    Host(#[doc(hidden)] HostError),
+    Host(HostError),
     /// The port is missing.
     #[error("missing port; use {host}:26502")]
     #[non_exhaustive]

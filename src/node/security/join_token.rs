@@ -1,6 +1,7 @@
 //! Loads and checks the join token, taking care never to print it.
 
 use std::collections::BTreeSet;
+use std::error::Error;
 use std::fs::File;
 use std::io::{self, Read};
 use std::path::PathBuf;
@@ -13,7 +14,7 @@ use tokio::time::timeout;
 use zeroize::Zeroizing;
 
 use phalanx_common::{Remedy, WithRemedy};
-use phalanx_protocol::crypto::{JoinToken, TOKEN_LEN_MAX, TokenError};
+use phalanx_protocol::crypto::{JoinToken, TOKEN_LEN_MAX};
 use phalanx_trust::Secret;
 
 /// The maximum number of bytes to read from a token file, enough for two tokens and some comments.
@@ -71,8 +72,7 @@ pub enum TokenLoadError {
         /// The file it was read from, if any.
         file: Option<PathBuf>,
         /// What is wrong with the token.
-        #[doc(hidden)]
-        source: TokenError,
+        source: Box<dyn Error + Send + Sync>,
     },
 }
 
@@ -114,7 +114,10 @@ impl JoinTokenSource {
             Self::Inline(secret) => (Zeroizing::new(secret.expose().to_owned()), None),
             Self::File(file) => (read(file)?, Some(file.clone())),
         };
-        JoinToken::new(&text).map_err(|source| TokenLoadError::Unusable { file, source })
+        JoinToken::new(&text).map_err(|error| TokenLoadError::Unusable {
+            file,
+            source: error.into(),
+        })
     }
 
     /// Rereads the token file every `interval` and whenever `signal` is notified, passing each new

@@ -490,8 +490,7 @@ impl NodeBuilder {
     }
 
     fn record_error(&mut self, field: ConfigField, source: ConfigFieldError) {
-        self.error
-            .get_or_insert(StartError::Invalid { field, source });
+        self.error.get_or_insert_with(|| field.invalid()(source));
     }
 }
 

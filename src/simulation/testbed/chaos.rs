@@ -23,6 +23,7 @@ use crate::scenario::{
     ChaosSpec, DurationSpec, FaultAction, FaultMix, FaultSpec, LoadedScenario, NodeSelector,
     RestartSpec, RunPlan, TimelineEntry, parse_timeline,
 };
+use phalanx_common::ErrorChain;
 use phalanx_node::NodeBuilder;
 
 /// Timer slack for chaos tests, chosen to be well below any node timeout.
@@ -268,7 +269,7 @@ impl Chaos {
                 starting.lock().remove(&node);
                 let error = match returned {
                     Ok(handle) => return handle,
-                    Err(error) => format!("the program returned an error: {error}"),
+                    Err(error) => format!("the program returned an error: {}", ErrorChain(&*error)),
                 };
                 // Don't panic here: every error would have the same panic location, and shrinking
                 // couldn't tell them apart.

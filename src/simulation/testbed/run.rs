@@ -22,6 +22,7 @@ use super::processes::TestbedProcesses;
 use super::sockets::{SharedNet, seed_tls};
 use super::summary::FailedRun;
 use crate::scenario::{TimelineEntry, drop_ranges, parse_timeline};
+use phalanx_common::ErrorChain;
 
 pub(super) type TestError = Box<dyn Error + Send + Sync>;
 
@@ -207,7 +208,7 @@ fn run(
             biased;
             () = first_failure.wait() => {}
             ended = test(testbed.clone()) => if let Err(error) = ended {
-                first_failure.record(Failure::new(error));
+                first_failure.record(Failure::new(ErrorChain(&*error)));
             },
         }
     };

@@ -179,7 +179,8 @@ async fn quic_without_tls_fails_to_start(mut fixture: NodeFixture) {
     fixture.transport = Transport::Quic;
     let error = fixture.builder("1").start().await.unwrap_err();
     assert!(matches!(error, StartError::Invalid { .. }), "{error}");
-    assert!(error.to_string().contains("QUIC requires TLS"), "{error}");
+    let text = format!("{error:?}");
+    assert!(text.contains("QUIC requires TLS"), "{text}");
 }
 
 async fn quic_port_in_use_fails_to_start(fixture: NodeFixture) {
