@@ -14,10 +14,8 @@ use prometheus::{IntCounter, Registry, TextEncoder};
 pub(crate) async fn start_with_admin(
     node: NodeBuilder,
 ) -> Result<(Node, SocketAddr), Box<dyn Error>> {
-    let options = AdminConfig {
-        port: Some(0),
-        ..AdminConfig::default()
-    };
+    let mut options = AdminConfig::default();
+    options.port = Some(0);
     // Bind first, so that a port conflict is reported before the node joins the cluster.
     let admin = AdminServer::bind(&options).await?;
     let addr = admin.addr().ok_or("the management port is disabled")?;

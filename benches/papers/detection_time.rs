@@ -548,14 +548,12 @@ fn has_false_deaths(network: &Network, start_index: usize, healthy: &[NodeId]) -
 }
 
 fn one_way(from: &[NodeId], to: &[NodeId], effect: FaultEffect) -> FaultRule {
-    FaultRule {
-        links: LinkSet::OneWay {
-            from: from.into(),
-            to: to.into(),
-        },
-        protocol: None,
-        effect,
-    }
+    let mut rule = FaultRule::everywhere(None, effect);
+    rule.links = LinkSet::OneWay {
+        from: from.into(),
+        to: to.into(),
+    };
+    rule
 }
 
 /// Runs one cell in a grid of cluster sizes and single-member faults.
@@ -631,12 +629,9 @@ fn reject(members: u32, rejected: usize, seed: u64) -> Result<f64, InvariantViol
     let (mut network, nodes) = cluster(members, seed, 15 * SECOND)?;
     let start_index = network.transcript().entries().len();
     let (accused, others) = split_nodes(&nodes, 1, seed);
-    let links = LinkSet::Between(others[..rejected].into(), accused[..].into());
-    network.add_rule(FaultRule {
-        links,
-        protocol: None,
-        effect: FaultEffect::Reject,
-    });
+    let mut rule = FaultRule::everywhere(None, FaultEffect::Reject);
+    rule.links = LinkSet::Between(others[..rejected].into(), accused[..].into());
+    network.add_rule(rule);
     if seed % 2 == 1 {
         network.reset_connections(accused[0]);
     }

@@ -44,21 +44,20 @@ impl SwimExperimentSetup {
     }
 
     fn swim_config(self) -> SwimConfig {
-        SwimConfig {
-            awareness_max: 0,
-            broadcast_disputes: false,
-            failure_timeout: self.suspicion,
-            gossip_interval: NEVER,
-            probe_interval: PERIOD,
-            probe_timeout: PERIOD / 4,
-            suspect_probes: NonZeroUsize::new(self.relays + 1)
-                .expect("the count should be nonzero"),
-            suspicion_confirmations: 0,
-            suspicion_floor: self.suspicion.min(PERIOD),
-            sync_interval: NEVER,
-            tombstone_ttl: NEVER,
-            ..SwimConfig::lan()
-        }
+        let mut config = SwimConfig::lan();
+        config.awareness_max = 0;
+        config.broadcast_disputes = false;
+        config.failure_timeout = self.suspicion;
+        config.gossip_interval = NEVER;
+        config.probe_interval = PERIOD;
+        config.probe_timeout = PERIOD / 4;
+        config.suspect_probes =
+            NonZeroUsize::new(self.relays + 1).expect("the count should be nonzero");
+        config.suspicion_confirmations = 0;
+        config.suspicion_floor = self.suspicion.min(PERIOD);
+        config.sync_interval = NEVER;
+        config.tombstone_ttl = NEVER;
+        config
     }
 }
 

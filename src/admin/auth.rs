@@ -348,19 +348,15 @@ mod tests {
     ];
 
     fn admin_config(has_token: bool, has_client_ca: bool, metrics_public: bool) -> AdminConfig {
-        AdminConfig {
-            token: has_token.then(|| JoinTokenSource::Inline(TOKEN.into())),
-            metrics_public,
-            tls: Some(AdminTlsConfig {
-                credentials: Credentials::files("admin.pem", "admin.key"),
-                revoked_certificates: None,
-                clients: has_client_ca.then(|| ClientCertConfig {
-                    authorities: "scrapers.pem".into(),
-                    is_required: false,
-                }),
-            }),
-            ..AdminConfig::default()
-        }
+        let mut clients = ClientCertConfig::new("scrapers.pem");
+        clients.is_required = false;
+        let mut tls = AdminTlsConfig::new(Credentials::files("admin.pem", "admin.key"));
+        tls.clients = has_client_ca.then_some(clients);
+        let mut config = AdminConfig::default();
+        config.token = has_token.then(|| JoinTokenSource::Inline(TOKEN.into()));
+        config.metrics_public = metrics_public;
+        config.tls = Some(tls);
+        config
     }
 
     /// Also covers combinations that a node would reject at startup.

@@ -259,10 +259,8 @@ mod tests {
         if !phalanx_test_support::require_open_files(4 * CONNECTIONS_MAX as u64) {
             return;
         }
-        let options = AdminConfig {
-            port: Some(0),
-            ..AdminConfig::default()
-        };
+        let mut options = AdminConfig::default();
+        options.port = Some(0);
         let admin = AdminServer::bind(&options).await.unwrap();
         let addr = admin.addr().unwrap();
         let builder = Node::builder().member_id("0").bind("127.0.0.1:0");

@@ -9,8 +9,9 @@ use phalanx_trust::Credentials;
 
 /// Configuration for the management port.
 ///
-/// Later versions may add fields, so construct it with `..AdminConfig::default()`.
+/// Start from [`AdminConfig::default`] and change the fields you need.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct AdminConfig {
     /// The host name or IP address to listen on, without brackets.
     pub address: String,
@@ -73,6 +74,7 @@ impl Default for AdminConfig {
 
 /// A separate port that serves only metrics and health checks.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct MetricsPort {
     /// The host name or IP address to listen on, without brackets.
     pub address: String,
@@ -80,8 +82,20 @@ pub struct MetricsPort {
     pub port: u16,
 }
 
+impl MetricsPort {
+    /// Listens on the given host name or IP address, and port.
+    #[must_use]
+    pub fn new(address: impl Into<String>, port: u16) -> Self {
+        Self {
+            address: address.into(),
+            port,
+        }
+    }
+}
+
 /// TLS configuration for the management port. The files aren't opened until the server is bound.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct AdminTlsConfig {
     /// The server's certificate and private key.
     pub credentials: Credentials,
@@ -92,12 +106,36 @@ pub struct AdminTlsConfig {
     pub clients: Option<ClientCertConfig>,
 }
 
+impl AdminTlsConfig {
+    /// Serves the given certificate, without requesting one from clients.
+    #[must_use]
+    pub const fn new(credentials: Credentials) -> Self {
+        Self {
+            credentials,
+            revoked_certificates: None,
+            clients: None,
+        }
+    }
+}
+
 /// Client certificate authentication for the management port. The CA file isn't opened until the
 /// server is bound.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct ClientCertConfig {
     /// A PEM file containing the CAs that issue client certificates.
     pub authorities: PathBuf,
     /// Whether to reject clients that don't present a certificate.
     pub is_required: bool,
+}
+
+impl ClientCertConfig {
+    /// Requires every client to present a certificate issued by a CA in the given PEM file.
+    #[must_use]
+    pub fn new(authorities: impl Into<PathBuf>) -> Self {
+        Self {
+            authorities: authorities.into(),
+            is_required: true,
+        }
+    }
 }

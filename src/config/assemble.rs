@@ -20,35 +20,33 @@ pub(super) fn node(role: Role, settings: &ResolvedSettings) -> NodeConfig {
     let token = settings.get(&table::TOKEN).map(JoinTokenSource::Inline);
     let token_file = settings.get(&table::TOKEN_FILE).map(JoinTokenSource::File);
     let host = settings.get(&table::HOST);
-    let mut node = NodeConfig {
-        member_id: settings.get(&table::MEMBER_ID),
-        role,
-        cluster_name: settings.get(&table::CLUSTER_NAME),
-        cluster_id: settings.get(&table::CLUSTER_ID),
-        bind_host: settings.get(&table::INTERNAL_HOST).unwrap_or(host),
-        bind_port: settings.get(&table::PORT),
-        advertised_host: advertised_host(settings),
-        advertised_port: settings.get(&table::ADVERTISED_PORT),
-        contact_points: contacts.map(|contact| contact.point).collect(),
-        join_retry_refused: settings.get(&table::JOIN_RETRY_REFUSED),
-        explicit_plaintext: !has_tls && settings.setting(&table::TLS_ENABLED).is_explicit(),
-        ready_members,
-        cluster_size: brokers,
-        voters: voters(settings, brokers),
-        udp: settings.get(&table::UDP_ENABLED),
-        transport: settings.get(&table::TRANSPORT),
-        quic_port: settings.get(&table::QUIC_PORT),
-        credentials: credentials(settings).filter(|_| has_tls),
-        require_tls: has_tls,
-        tls: tls_rules(settings),
-        reload_interval: settings.get(&table::RELOAD_INTERVAL),
-        trust_overlap: settings.get(&table::TRUST_OVERLAP),
-        handshake_timeout: settings.get(&table::HANDSHAKE_TIMEOUT),
-        dial_back: settings.get(&table::DIAL_BACK),
-        expired_member: settings.get(&table::ON_CERTIFICATE_EXPIRY),
-        token: token_file.or(token),
-        ..NodeConfig::new(numeric_id(0))
-    };
+    let mut node = NodeConfig::new(numeric_id(0));
+    node.member_id = settings.get(&table::MEMBER_ID);
+    node.role = role;
+    node.cluster_name = settings.get(&table::CLUSTER_NAME);
+    node.cluster_id = settings.get(&table::CLUSTER_ID);
+    node.bind_host = settings.get(&table::INTERNAL_HOST).unwrap_or(host);
+    node.bind_port = settings.get(&table::PORT);
+    node.advertised_host = advertised_host(settings);
+    node.advertised_port = settings.get(&table::ADVERTISED_PORT);
+    node.contact_points = contacts.map(|contact| contact.point).collect();
+    node.join_retry_refused = settings.get(&table::JOIN_RETRY_REFUSED);
+    node.explicit_plaintext = !has_tls && settings.setting(&table::TLS_ENABLED).is_explicit();
+    node.ready_members = ready_members;
+    node.cluster_size = brokers;
+    node.voters = voters(settings, brokers);
+    node.udp = settings.get(&table::UDP_ENABLED);
+    node.transport = settings.get(&table::TRANSPORT);
+    node.quic_port = settings.get(&table::QUIC_PORT);
+    node.credentials = credentials(settings).filter(|_| has_tls);
+    node.require_tls = has_tls;
+    node.tls = tls_rules(settings);
+    node.reload_interval = settings.get(&table::RELOAD_INTERVAL);
+    node.trust_overlap = settings.get(&table::TRUST_OVERLAP);
+    node.handshake_timeout = settings.get(&table::HANDSHAKE_TIMEOUT);
+    node.dial_back = settings.get(&table::DIAL_BACK);
+    node.expired_member = settings.get(&table::ON_CERTIFICATE_EXPIRY);
+    node.token = token_file.or(token);
 
     node.sockets.send_buffer = settings.get(&table::SOCKET_SEND_BUFFER);
     node.sockets.receive_buffer = settings.get(&table::SOCKET_RECEIVE_BUFFER);

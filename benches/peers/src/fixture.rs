@@ -81,13 +81,11 @@ impl BenchFixture {
     ///
     /// Returns an error if a node fails to start.
     pub async fn nodes(&self, mode: TransportMode, count: usize) -> Result<Vec<Node>, BoxError> {
-        let messaging = MessagingConfig {
-            // Longer than any benchmark runs.
-            idle_timeout: Duration::from_secs(3_600),
-            // The slow-streams benchmark opens more streams than the default allows.
-            streams_max: NonZeroU32::new(32).expect("the limit should be nonzero"),
-            ..MessagingConfig::default()
-        };
+        let mut messaging = MessagingConfig::default();
+        // Longer than any benchmark runs.
+        messaging.idle_timeout = Duration::from_secs(3_600);
+        // The slow-streams benchmark opens more streams than the default allows.
+        messaging.streams_max = NonZeroU32::new(32).expect("the limit should be nonzero");
         let mut nodes: Vec<Node> = Vec::new();
         for number in 1..=count {
             let id = number.to_string();

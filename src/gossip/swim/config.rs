@@ -15,9 +15,10 @@ pub const DATAGRAM_LEN_MIN: usize = 576;
 
 /// Tuning parameters for failure detection and gossip.
 ///
-/// Start from a preset such as [`SwimConfig::lan`], which uses Zeebe's defaults. Future versions
-/// will add fields, so fill in the ones you don't set with `..SwimConfig::lan()`.
+/// Start from a preset such as [`SwimConfig::lan`], which uses Zeebe's defaults, and change the
+/// fields you need.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct SwimConfig {
     /// Upper bound on Lifeguard's local health score.
     ///

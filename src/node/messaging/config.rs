@@ -12,8 +12,6 @@ pub const MESSAGE_LEN_MAX: u64 = 512 << 20;
 
 /// Settings for messages and streams.
 ///
-/// Future versions may add fields, so end struct literals with `..MessagingConfig::default()`.
-///
 /// # Memory
 ///
 /// Flow control bounds how much each connection buffers. Requests and replies each have a window of
@@ -28,15 +26,15 @@ pub const MESSAGE_LEN_MAX: u64 = 512 << 20;
 /// ```
 /// # use phalanx_node as phalanx;
 /// # async fn example(builder: phalanx::NodeBuilder) -> Result<(), Box<dyn std::error::Error>> {
-/// let builder = builder.messaging(phalanx::MessagingConfig {
-///     request_timeout: std::time::Duration::from_secs(2),
-///     ..Default::default()
+/// let builder = builder.configure(|config| {
+///     config.messaging.request_timeout = std::time::Duration::from_secs(2);
 /// });
 /// # Ok(())
 /// # }
 /// # phalanx_node::doctest::with_builder(example);
 /// ```
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct MessagingConfig {
     /// The maximum size of a request or reply in bytes, before compression.
     ///

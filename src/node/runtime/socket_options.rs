@@ -6,9 +6,8 @@ use std::net::SocketAddr;
 use socket2::Socket;
 
 /// Options applied to all of a node's sockets.
-///
-/// Future versions may add fields, so end struct literals with `..SocketOptions::default()`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct SocketOptions {
     /// The send buffer size (`SO_SNDBUF`) in bytes, or `None` for the system default.
     ///

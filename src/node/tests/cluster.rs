@@ -28,12 +28,11 @@ pub(super) fn builder(id: impl ToString) -> NodeBuilder {
 }
 
 fn patient_membership() -> SwimConfig {
-    SwimConfig {
-        probe_timeout: Duration::from_secs(2),
-        failure_timeout: TEST_TIMEOUT,
-        suspicion_floor: TEST_TIMEOUT,
-        ..SwimConfig::lan()
-    }
+    let mut config = SwimConfig::lan();
+    config.probe_timeout = Duration::from_secs(2);
+    config.failure_timeout = TEST_TIMEOUT;
+    config.suspicion_floor = TEST_TIMEOUT;
+    config
 }
 
 /// Like [`builder`], but for a TLS node that requests client certificates.

@@ -31,6 +31,7 @@ pub enum IpProtocol {
 
 /// A network fault, defined by which packets it matches and what it does to them.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct FaultRule {
     /// The links that the rule applies to.
     #[doc(hidden)]

@@ -122,6 +122,7 @@ impl fmt::Display for LossModel {
 
 /// The throughput and queue size of a one-way link, shared by TCP and UDP.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct Bandwidth {
     /// Throughput in bits per second, including IP headers. Zero is treated as 1.
     pub bits_per_second: u64,
@@ -131,6 +132,15 @@ pub struct Bandwidth {
 }
 
 impl Bandwidth {
+    /// Limits a link to `bits_per_second`, with room for `queue` bytes to wait.
+    #[must_use]
+    pub const fn new(bits_per_second: u64, queue: usize) -> Self {
+        Self {
+            bits_per_second,
+            queue,
+        }
+    }
+
     /// Queues a packet and returns when its last bit will be sent, or `None` if the queue is full.
     pub(crate) fn enqueue(
         self,

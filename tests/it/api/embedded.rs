@@ -120,11 +120,10 @@ async fn node_leaves_when_runtime_shuts_down() {
 /// Returns a builder with long timeouts. With the usual test timeouts, a briefly stalled thread
 /// would be declared dead.
 fn patient_node(id: &str) -> NodeBuilder {
-    testing::node(id).membership(SwimConfig {
-        failure_timeout: Duration::from_secs(60),
-        suspicion_floor: Duration::from_secs(60),
-        ..SwimConfig::local()
-    })
+    let mut config = SwimConfig::local();
+    config.failure_timeout = Duration::from_secs(60);
+    config.suspicion_floor = Duration::from_secs(60);
+    testing::node(id).membership(config)
 }
 
 fn current_thread() -> std::io::Result<Runtime> {

@@ -303,12 +303,10 @@ async fn restarted_member_never_shows_stale_metadata(fixture: NodeFixture) {
 async fn live_view_never_goes_backwards(mut fixture: NodeFixture) {
     // This test never waits for a suspicion to expire, so make sure that none does on a slow
     // machine.
-    fixture.membership = SwimConfig {
-        failure_timeout: TEST_TIMEOUT,
-        probe_interval: Duration::from_millis(300),
-        suspicion_floor: TEST_TIMEOUT,
-        ..SwimConfig::lan()
-    };
+    fixture.membership = SwimConfig::lan();
+    fixture.membership.failure_timeout = TEST_TIMEOUT;
+    fixture.membership.probe_interval = Duration::from_millis(300);
+    fixture.membership.suspicion_floor = TEST_TIMEOUT;
     let nodes = fixture.cluster(1..=2).await;
     let one = nodes[0].clone();
     let two = nodes[1].id().clone();

@@ -142,11 +142,9 @@ impl TwoCaPair {
 
         let certificate = issue("2", lifetimes[1])?;
         // The member must keep sending datagrams long after the node has stopped answering.
-        let patient = SwimConfig {
-            failure_timeout: Duration::from_secs(600),
-            suspicion_floor: Duration::from_secs(600),
-            ..SwimConfig::lan()
-        };
+        let mut patient = SwimConfig::lan();
+        patient.failure_timeout = Duration::from_secs(600);
+        patient.suspicion_floor = Duration::from_secs(600);
         let member = builder("2", &certificate, "1")?;
         let member = member.membership(patient).start().await?;
         for node in [&node, &member] {

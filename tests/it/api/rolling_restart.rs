@@ -65,16 +65,13 @@ fn rolling_restart_beside_frozen_member_loses_nothing() {
 
 /// Raises the timeouts so that slow members aren't declared dead and requests don't time out.
 fn patient(builder: NodeBuilder) -> NodeBuilder {
-    let membership = SwimConfig {
-        failure_timeout: LONG,
-        suspicion_floor: LONG,
-        ..SwimConfig::lan()
-    };
-    builder.membership(membership).messaging(MessagingConfig {
-        request_timeout: LONG,
-        heartbeat_timeout: LONG,
-        ..MessagingConfig::default()
-    })
+    let mut membership = SwimConfig::lan();
+    membership.failure_timeout = LONG;
+    membership.suspicion_floor = LONG;
+    let mut config = MessagingConfig::default();
+    config.request_timeout = LONG;
+    config.heartbeat_timeout = LONG;
+    builder.membership(membership).messaging(config)
 }
 
 fn stores(live: &LiveView) -> LiveView {

@@ -128,10 +128,8 @@ impl SoakCluster {
 
     /// Starts a member and its traffic. All but the last member use QUIC.
     async fn start(&mut self, number: usize) {
-        let options = MessagingConfig {
-            idle_timeout: Duration::from_secs(1),
-            ..MessagingConfig::default()
-        };
+        let mut options = MessagingConfig::default();
+        options.idle_timeout = Duration::from_secs(1);
         let builder = testing::node(number)
             .messaging(options)
             .transport(match number {

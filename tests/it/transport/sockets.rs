@@ -77,10 +77,9 @@ async fn bind_error_names_port_and_protocol() {
 
 #[tokio::test]
 async fn socket_buffer_sizes_are_applied() {
-    let sockets = SocketOptions {
-        send_buffer: Some(20_000),
-        receive_buffer: Some(30_000),
-    };
+    let mut sockets = SocketOptions::default();
+    sockets.send_buffer = Some(20_000);
+    sockets.receive_buffer = Some(30_000);
     let system = SystemRuntime { sockets };
     let (listener, _udp) = tcp::bind_with_udp("127.0.0.1:0".parse().unwrap(), &system).unwrap();
     let addr = listener.local_addr().unwrap();

@@ -78,10 +78,8 @@ fn slow_handler_delays_no_other_subject() {
     const LONGEST: usize = 4 << 20;
     for len in [LONGEST / 8, LONGEST] {
         for_each_seed(seeds(1..=3), async |network| {
-            let options = MessagingConfig {
-                handlers_max: NonZeroUsize::MIN,
-                ..MessagingConfig::default()
-            };
+            let mut options = MessagingConfig::default();
+            options.handlers_max = NonZeroUsize::MIN;
             let one = network.node(1).start().await?;
             let two = network.node(2).messaging(options).start().await?;
             one.wait_until(|live| live.len() == 2).await?;

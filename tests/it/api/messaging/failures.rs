@@ -41,10 +41,8 @@ fn panic_without_hook() -> Result<Bytes, HandlerError> {
 }
 
 async fn failed_request_returns_specific_error(fixture: NodeFixture) {
-    let options = MessagingConfig {
-        message_len_max: 100_000,
-        ..MessagingConfig::default()
-    };
+    let mut options = MessagingConfig::default();
+    options.message_len_max = 100_000;
     let (one, two) = fixture.pair_with(options).await;
     let served = two.messenger();
     let _handlers = [
@@ -112,11 +110,9 @@ async fn failed_request_returns_specific_error(fixture: NodeFixture) {
 }
 
 async fn maximum_timeout_does_not_overflow(fixture: NodeFixture) {
-    let options = MessagingConfig {
-        request_timeout: Duration::MAX,
-        idle_timeout: Duration::MAX,
-        ..MessagingConfig::default()
-    };
+    let mut options = MessagingConfig::default();
+    options.request_timeout = Duration::MAX;
+    options.idle_timeout = Duration::MAX;
     let (one, two) = fixture.pair_with(options).await;
     let _echo = two.messenger().handle("echo", echo);
     assert_eq!(send_request(&one, "2", "echo", "x").await.unwrap(), "x");

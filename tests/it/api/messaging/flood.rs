@@ -37,11 +37,9 @@ const PROBES: u64 = 3;
 /// Unauthenticated peers hang up after the handshake, write garbage or send nothing. Meanwhile,
 /// existing connections must stay open, and heartbeats, probes and requests must succeed.
 async fn handshake_flood_disturbs_no_connection_or_probe(fixture: NodeFixture) {
-    let options = MessagingConfig {
-        heartbeat_interval: Duration::from_millis(500),
-        heartbeat_timeout: Duration::from_secs(20),
-        ..MessagingConfig::default()
-    };
+    let mut options = MessagingConfig::default();
+    options.heartbeat_interval = Duration::from_millis(500);
+    options.heartbeat_timeout = Duration::from_secs(20);
     let one = fixture.start_with("1", None, options).await;
     let two = fixture.start_with("2", Some(&one), options).await;
     wait_converged(&[&one, &two]).await;

@@ -248,10 +248,8 @@ async fn http_client_reconnects_to_restarted_member(fixture: NodeFixture) {
 }
 
 async fn http_request_times_out_if_server_never_accepts(fixture: NodeFixture) {
-    let options = MessagingConfig {
-        request_timeout: Duration::from_millis(200),
-        ..MessagingConfig::default()
-    };
+    let mut options = MessagingConfig::default();
+    options.request_timeout = Duration::from_millis(200);
     let node = fixture.start_with("A", None, options).await;
     let [client, _] = clients(&node);
     let error = async || {

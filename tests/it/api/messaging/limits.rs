@@ -54,11 +54,9 @@ async fn last_stream_slot_is_usable(fixture: NodeFixture) {
 async fn unread_streams_block_no_request(fixture: NodeFixture) {
     const UNREAD: u32 = 136;
     const WINDOW: u32 = 128 << 10;
-    let options = MessagingConfig {
-        streams_max: NonZeroU32::new(UNREAD + 1).unwrap(),
-        stream_window: NonZeroU32::new(WINDOW).unwrap(),
-        ..MessagingConfig::default()
-    };
+    let mut options = MessagingConfig::default();
+    options.streams_max = NonZeroU32::new(UNREAD + 1).unwrap();
+    options.stream_window = NonZeroU32::new(WINDOW).unwrap();
     let mut pair = ConnectedNodes::start(&fixture, options).await;
     let (mut local, mut remote) = pair.stream().await;
     let mut unread = Vec::new();
@@ -76,10 +74,8 @@ async fn unread_streams_block_no_request(fixture: NodeFixture) {
 async fn stream_window_bounds_unread_bytes(fixture: NodeFixture) {
     const WINDOW: u32 = 10_000;
     const LEN: usize = 600 << 10;
-    let options = MessagingConfig {
-        stream_window: NonZeroU32::new(WINDOW).unwrap(),
-        ..MessagingConfig::default()
-    };
+    let mut options = MessagingConfig::default();
+    options.stream_window = NonZeroU32::new(WINDOW).unwrap();
     let mut pair = ConnectedNodes::start(&fixture, options).await;
     let (mut local, remote) = pair.stream().await;
     let received = || pair.server.messenger().stats().bytes_in;
@@ -129,11 +125,9 @@ struct StuckHandlerLoad {
 impl StuckHandlerLoad {
     /// Checks that the excess requests wait without being lost, and that streams keep working.
     async fn check(&self, fixture: &NodeFixture) {
-        let options = MessagingConfig {
-            handlers_max: NonZeroUsize::MIN,
-            request_timeout: Duration::MAX,
-            ..MessagingConfig::default()
-        };
+        let mut options = MessagingConfig::default();
+        options.handlers_max = NonZeroUsize::MIN;
+        options.request_timeout = Duration::MAX;
         let mut pair = ConnectedNodes::start(fixture, options).await;
         let gate = Arc::new(Semaphore::new(0));
         let payload = Bytes::from(vec![0; self.payload_len]);

@@ -28,11 +28,9 @@ const REPLY_WINDOW: usize = 8 * MIB;
 /// windows. Connections are symmetric, so the total equals what one end would hold if both were
 /// writing.
 async fn full_connection_buffers_at_most_100_mib(fixture: NodeFixture) {
-    let options = MessagingConfig {
-        handlers_max: NonZeroUsize::MIN,
-        request_timeout: Duration::MAX,
-        ..MessagingConfig::default()
-    };
+    let mut options = MessagingConfig::default();
+    options.handlers_max = NonZeroUsize::MIN;
+    options.request_timeout = Duration::MAX;
     let mut pair = ConnectedNodes::start(&fixture, options).await;
     let (client, server) = (pair.client.messenger(), pair.server.messenger());
     let (sender, mut accepted) = mpsc::unbounded_channel();

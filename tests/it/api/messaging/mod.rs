@@ -148,13 +148,11 @@ async fn requests_succeed_when_peers_dial_simultaneously(fixture: NodeFixture) {
 /// A burst of a thousand requests exceeds the concurrency limit, but none may be lost or refused.
 async fn request_burst_respects_handler_concurrency_limit(fixture: NodeFixture) {
     const HANDLED_MAX: usize = 16;
-    let options = MessagingConfig {
-        handlers_max: NonZeroUsize::new(HANDLED_MAX).unwrap(),
-        // The last request waits for all the others, and how long that takes depends on the
-        // machine.
-        request_timeout: Duration::MAX,
-        ..MessagingConfig::default()
-    };
+    let mut options = MessagingConfig::default();
+    options.handlers_max = NonZeroUsize::new(HANDLED_MAX).unwrap();
+    // The last request waits for all the others, and how long that takes depends on the
+    // machine.
+    options.request_timeout = Duration::MAX;
     let (one, two) = fixture.pair_with(options).await;
     let running = Arc::new(AtomicUsize::new(0));
     let peak = Arc::new(AtomicUsize::new(0));
@@ -193,11 +191,9 @@ async fn request_burst_respects_handler_concurrency_limit(fixture: NodeFixture) 
 
 /// While the queue is full, senders wait for their acknowledgements and nothing is dropped.
 async fn full_queue_applies_backpressure_without_loss(fixture: NodeFixture) {
-    let options = MessagingConfig {
-        handlers_max: NonZeroUsize::new(1).unwrap(),
-        queue_len_max: NonZeroUsize::new(2).unwrap(),
-        ..MessagingConfig::default()
-    };
+    let mut options = MessagingConfig::default();
+    options.handlers_max = NonZeroUsize::new(1).unwrap();
+    options.queue_len_max = NonZeroUsize::new(2).unwrap();
     let (one, two) = fixture.pair_with(options).await;
     let gate = Arc::new(Mutex::new(()));
     let handled = Arc::new(AtomicUsize::new(0));
@@ -239,9 +235,10 @@ async fn peers_may_use_different_compression(fixture: NodeFixture) {
     use phalanx_messages::Compression;
     let all = [Compression::None, Compression::Gzip, Compression::Snappy];
     for (ours, theirs) in all.into_iter().zip(all.into_iter().cycle().skip(1)) {
-        let options = |compression| MessagingConfig {
-            compression,
-            ..MessagingConfig::default()
+        let options = |compression| {
+            let mut config = MessagingConfig::default();
+            config.compression = compression;
+            config
         };
         let one = fixture.start_with("1", None, options(ours)).await;
         let two = fixture.start_with("2", Some(&one), options(theirs)).await;

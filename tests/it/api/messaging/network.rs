@@ -35,11 +35,9 @@ over_all_transports!(Threads: request_overtakes_streams_on_slow_link);
 const DELAY: Duration = Duration::from_millis(2_500);
 
 async fn lost_connection_fails_trickling_stream(fixture: NodeFixture) {
-    let options = MessagingConfig {
-        heartbeat_interval: Duration::from_millis(200),
-        heartbeat_timeout: Duration::from_secs(3),
-        ..MessagingConfig::default()
-    };
+    let mut options = MessagingConfig::default();
+    options.heartbeat_interval = Duration::from_millis(200);
+    options.heartbeat_timeout = Duration::from_secs(3);
     let (mut pair, mut link) = BlockableLink::start(&fixture, options).await;
     let (mut local, remote) = pair.stream().await;
     link.block();
@@ -129,11 +127,9 @@ async fn request_overtakes_streams_on_slow_link(fixture: NodeFixture) {
         Transport::Quic => 1 << 20,
         _ => (1 << 20) + STREAMS * (64 << 10),
     };
-    let options = MessagingConfig {
-        streams_max: NonZeroU32::new(STREAMS as u32).unwrap(),
-        request_timeout: Duration::MAX,
-        ..MessagingConfig::default()
-    };
+    let mut options = MessagingConfig::default();
+    options.streams_max = NonZeroU32::new(STREAMS as u32).unwrap();
+    options.request_timeout = Duration::MAX;
     let (mut pair, proxy) = ImpairingProxy::start(&fixture, options).await;
     let mut streams = Vec::new();
     for _ in 0..STREAMS {

@@ -118,15 +118,14 @@ async fn run(fixture: &NodeFixture, rng: &mut Pcg64, stop: ShutdownMode) {
 
 fn options(rng: &mut Pcg64) -> MessagingConfig {
     let stream_window = [3_000, 70_000, 1 << 20][rng.random_range(0..3)];
-    MessagingConfig {
-        stream_window: NonZeroU32::new(stream_window).unwrap(),
-        streams_max: NonZeroU32::new(rng.random_range(1..12)).unwrap(),
-        handlers_max: NonZeroUsize::new(rng.random_range(1..4)).unwrap(),
-        // Make idle connections close and reopen in some runs.
-        idle_timeout: [Duration::from_millis(20), TIMEOUT][rng.random_range(0..2)],
-        request_timeout: TIMEOUT / 2,
-        ..MessagingConfig::default()
-    }
+    let mut config = MessagingConfig::default();
+    config.stream_window = NonZeroU32::new(stream_window).unwrap();
+    config.streams_max = NonZeroU32::new(rng.random_range(1..12)).unwrap();
+    config.handlers_max = NonZeroUsize::new(rng.random_range(1..4)).unwrap();
+    // Make idle connections close and reopen in some runs.
+    config.idle_timeout = [Duration::from_millis(20), TIMEOUT][rng.random_range(0..2)];
+    config.request_timeout = TIMEOUT / 2;
+    config
 }
 
 async fn stop_node(node: Node, stop: ShutdownMode) {

@@ -153,10 +153,8 @@ fn identity_digests(nodes: &[Node]) -> Vec<Option<phalanx_gossip::member::Identi
 }
 
 async fn idle_connection_closes_and_reopens_on_demand(fixture: NodeFixture) {
-    let options = MessagingConfig {
-        idle_timeout: Duration::from_millis(200),
-        ..MessagingConfig::default()
-    };
+    let mut options = MessagingConfig::default();
+    options.idle_timeout = Duration::from_millis(200);
     let (one, two) = fixture.pair_with(options).await;
     let _echo = two.messenger().handle("echo", echo);
     let mut before = 0;

@@ -31,11 +31,10 @@ over_all_transports!(
 
 /// Effectively disables heartbeats, which would otherwise hide a missed wakeup.
 fn without_heartbeats() -> MessagingConfig {
-    MessagingConfig {
-        heartbeat_interval: HOUR,
-        heartbeat_timeout: 2 * HOUR,
-        ..MessagingConfig::default()
-    }
+    let mut config = MessagingConfig::default();
+    config.heartbeat_interval = HOUR;
+    config.heartbeat_timeout = 2 * HOUR;
+    config
 }
 
 const HOUR: Duration = Duration::from_secs(3_600);
@@ -245,10 +244,8 @@ async fn leave_skips_cancelled_stream_open(fixture: NodeFixture) {
 
 /// Once a message has been accepted, it no longer needs its sender.
 async fn leave_skips_queued_one_way_messages(fixture: NodeFixture) {
-    let options = MessagingConfig {
-        handlers_max: NonZeroUsize::MIN,
-        ..without_heartbeats()
-    };
+    let mut options = without_heartbeats();
+    options.handlers_max = NonZeroUsize::MIN;
     let pair = ConnectedNodes::start(&fixture, options).await;
     let handled = Arc::new(Semaphore::new(0));
     let gate = Arc::new(Semaphore::new(0));

@@ -113,10 +113,8 @@ async fn stream_reset_reaches_peer_with_code(fixture: NodeFixture) {
 
 /// QUIC discards a stream's data if the stream is reset before the peer has read it.
 async fn dropped_stream_resets_remote_end(fixture: NodeFixture) {
-    let options = MessagingConfig {
-        streams_max: NonZeroU32::new(500).unwrap(),
-        ..MessagingConfig::default()
-    };
+    let mut options = MessagingConfig::default();
+    options.streams_max = NonZeroU32::new(500).unwrap();
     let (one, two) = fixture.pair_with(options).await;
     let (_log, mut opened) = accept_streams(&two, "log");
     for _ in 0..100 {

@@ -65,11 +65,9 @@ async fn stuck_handler_does_not_block_other_subjects(fixture: NodeFixture) {
 /// need.
 async fn members_sharing_certificate_do_not_block_each_other(fixture: NodeFixture) {
     const WORKERS: usize = 8;
-    let options = MessagingConfig {
-        handlers_max: NonZeroUsize::MIN,
-        request_timeout: Duration::MAX,
-        ..MessagingConfig::default()
-    };
+    let mut options = MessagingConfig::default();
+    options.handlers_max = NonZeroUsize::MIN;
+    options.request_timeout = Duration::MAX;
     let leader = fixture.start_with("leader", None, options).await;
     fixture.issue("workers");
     let mut workers = Vec::new();
@@ -102,10 +100,8 @@ async fn members_sharing_certificate_do_not_block_each_other(fixture: NodeFixtur
 }
 
 async fn timed_out_requests_leave_handler_queue(fixture: NodeFixture) {
-    let options = MessagingConfig {
-        handlers_max: NonZeroUsize::MIN,
-        ..MessagingConfig::default()
-    };
+    let mut options = MessagingConfig::default();
+    options.handlers_max = NonZeroUsize::MIN;
     let (one, two) = fixture.pair_with(options).await;
     let _never = two.messenger().handle("never", |_| async {
         std::future::pending::<()>().await;
