@@ -52,8 +52,7 @@ impl ReplayWindows {
 
     /// Drops a forgotten member's window.
     pub fn forget(&mut self, sender: &MemberId) {
-        let Self { windows } = self;
-        windows.remove(sender);
+        self.windows.remove(sender);
     }
 }
 

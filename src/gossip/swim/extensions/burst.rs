@@ -112,20 +112,9 @@ impl ProbeBurst {
     }
 
     pub(crate) fn forget(&mut self, index: MemberIndex) {
-        let Self {
-            timeouts: _,
-            // These indices are only compared with each other. At worst, a stale index will mistime
-            // one burst.
-            timed_out: _,
-            failed_at: _,
-            not_before: _,
-            last_suspect,
-            next_suspicion_burst_at: _,
-            is_after_suspicions: _,
-            running,
-        } = self;
-        last_suspect.take_if(|(suspect, _)| *suspect == index);
-        if let Some(burst) = running {
+        // A stale index in `timed_out` can only mistime one burst.
+        self.last_suspect.take_if(|(suspect, _)| *suspect == index);
+        if let Some(burst) = &mut self.running {
             burst.unacked.retain(|unacked| *unacked != index);
         }
     }

@@ -118,13 +118,8 @@ enum WitnessAckState {
 
 impl PortChecks {
     pub(crate) fn forget(&mut self, index: MemberIndex) {
-        let Self {
-            running,
-            last_check: _,
-            evidence,
-        } = self;
-        running.retain(|_, (target, _)| *target != index);
-        evidence.remove(&index);
+        self.running.retain(|_, (target, _)| *target != index);
+        self.evidence.remove(&index);
     }
 }
 

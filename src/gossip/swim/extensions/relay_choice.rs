@@ -43,12 +43,9 @@ impl RelayHistory {
     }
 
     pub(crate) fn forget(&mut self, index: MemberIndex) {
-        let Self {
-            responders,
-            known_relays,
-        } = self;
-        responders.retain(|responder| *responder != index);
-        known_relays.retain(|target, relay| *target != index && *relay != index);
+        self.responders.retain(|responder| *responder != index);
+        self.known_relays
+            .retain(|target, relay| *target != index && *relay != index);
     }
 }
 

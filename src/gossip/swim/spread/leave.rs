@@ -71,14 +71,7 @@ impl LeaveAnnouncer {
 
     /// Stops pinging a member that is no longer live.
     pub(crate) fn forget(&mut self, index: MemberIndex) {
-        let Self {
-            unacked,
-            acks: _,
-            acks_needed: _,
-            rounds: _,
-            next_at: _,
-        } = self;
-        unacked.remove(&index);
+        self.unacked.remove(&index);
     }
 
     /// Returns the channel to use in this round, given the member's usual one.
