@@ -10,12 +10,6 @@ use std::time::Duration;
 
 use phalanx_common::Timestamp;
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum ClockKind {
-    Wall,
-    Monotonic,
-}
-
 /// Which clocks are affected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Deserialize, serde::Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
@@ -83,9 +77,9 @@ impl NodeClocks {
     }
 
     pub(crate) fn change(&mut self, now: Timestamp, clocks: ClockSelection, change: ClockChange) {
-        self.wall.change(now, change, ClockKind::Wall);
+        self.wall.change(now, change, true);
         if clocks == ClockSelection::Both {
-            self.monotonic.change(now, change, ClockKind::Monotonic);
+            self.monotonic.change(now, change, false);
         }
     }
 
@@ -124,8 +118,7 @@ impl NodeClocks {
 
 impl DriftingClock {
     /// Applies a change. Only wall clocks can go backwards or be stepped to network time.
-    fn change(&mut self, now: Timestamp, change: ClockChange, kind: ClockKind) {
-        let is_wall = kind == ClockKind::Wall;
+    fn change(&mut self, now: Timestamp, change: ClockChange, is_wall: bool) {
         let reading = self.read(now);
         self.reading = match change {
             ClockChange::Ahead(by) => reading + by,

@@ -99,15 +99,10 @@ pub fn for_each_seed(
         parse_timeline(&text).unwrap_or_else(|error| panic!("{FAULTS_VAR} is invalid: {error}"))
     });
     for seed in seeds {
-        if let Some(failed) = run(seed, faults.clone(), Verbosity::Normal, &test) {
+        if let Some(failed) = run(seed, faults.clone(), false, &test) {
             eprintln!("seed {seed} failed; rerunning it to diagnose the failure");
             let rerun = |other: Option<Vec<TimelineEntry>>| {
-                run(
-                    seed,
-                    other.or_else(|| faults.clone()),
-                    Verbosity::Quiet,
-                    &test,
-                )
+                run(seed, other.or_else(|| faults.clone()), true, &test)
             };
             panic!("seed {seed}: {}", explain(failed, rerun));
         }
@@ -170,22 +165,15 @@ fn shrink(
     }
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Verbosity {
-    Normal,
-    Quiet,
-}
-
 /// Runs a test with a single seed, returning `Some` if it fails.
 ///
 /// `faults` overrides a chaos test's faults, and `is_quiet` suppresses panic messages and logs.
 fn run(
     seed: u64,
     faults: Option<Vec<TimelineEntry>>,
-    verbosity: Verbosity,
+    is_quiet: bool,
     test: &impl AsyncFn(Testbed) -> Result<(), TestError>,
 ) -> Option<FailedRun> {
-    let is_quiet = verbosity == Verbosity::Quiet;
     seed_tls(seed);
     let first_failure = FirstFailure::new(is_quiet);
     FirstFailure::set_current(Some(Arc::clone(&first_failure)));

@@ -40,20 +40,6 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(20);
 const DRAW_INTERVAL: Duration = Duration::from_millis(500);
 const LEAVING: &str = "waiting for the nodes to leave; press Ctrl-C to kill them";
 
-/// Why the nodes are being told to leave.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum LeaveTrigger {
-    Signal,
-    CheckFinished,
-}
-
-/// Whether the cluster keeps running or stops once it has formed (`--check`).
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum RunMode {
-    Interactive,
-    Check,
-}
-
 #[derive(Debug, clap::Args)]
 pub(crate) struct LocalClusterArgs {
     /// Number of nodes.
@@ -119,12 +105,7 @@ async fn run_cluster(
         out,
         err,
     };
-    let mode = if args.check {
-        RunMode::Check
-    } else {
-        RunMode::Interactive
-    };
-    cluster.print(&cluster.describe(mode), cluster.to_json());
+    cluster.print(&cluster.describe(args.check), cluster.to_json());
     if args.check {
         cluster.check().await?;
     } else {
@@ -175,12 +156,12 @@ impl LocalCluster<'_> {
             tokio::select! {
                 () = sleep(CHECK_INTERVAL) => {}
                 signal = self.signals.next_shutdown() => {
-                    self.leave(LeaveTrigger::Signal).await?;
+                    self.leave(true).await?;
                     return Err(interrupted(signal));
                 }
             }
         };
-        let left = self.leave(LeaveTrigger::CheckFinished).await?.as_secs_f64();
+        let left = self.leave(false).await?.as_secs_f64();
         self.print(
             &format!(
                 "cluster formed {formed:.3} s after the last node started, shut down in \
@@ -206,7 +187,7 @@ impl LocalCluster<'_> {
             let views = MemberStateMatrix::fetch(&self.plan).await;
             let table = views.to_table();
             if table != drawn {
-                let nodes = self.describe(RunMode::Interactive);
+                let nodes = self.describe(false);
                 let human = if is_live {
                     format!("{CLEAR}{nodes}\n{table}\n\nPress Ctrl-C to stop all nodes")
                 } else {
@@ -220,7 +201,7 @@ impl LocalCluster<'_> {
                 return Err(exited.swap_remove(0));
             }
         }
-        let left = self.leave(LeaveTrigger::Signal).await?.as_secs_f64();
+        let left = self.leave(true).await?.as_secs_f64();
         self.print(
             &format!("all nodes left in {left:.3} s"),
             json!({ "left_secs": left }),
@@ -230,8 +211,7 @@ impl LocalCluster<'_> {
 
     /// Tells every running node to leave and returns how long they took. Once a shutdown signal has
     /// been received, a further SIGINT kills them.
-    async fn leave(&mut self, trigger: LeaveTrigger) -> Result<Duration, CommandError> {
-        let mut is_signaled = trigger == LeaveTrigger::Signal;
+    async fn leave(&mut self, mut is_signaled: bool) -> Result<Duration, CommandError> {
         let start = Instant::now();
         if is_signaled {
             self.err.write_line(LEAVING);
@@ -292,7 +272,7 @@ impl LocalCluster<'_> {
     }
 
     /// Formats a table of the nodes' process ids and addresses, followed by the log directory.
-    fn describe(&self, mode: RunMode) -> String {
+    fn describe(&self, is_check: bool) -> String {
         let rows = self
             .plan
             .nodes
@@ -306,11 +286,11 @@ impl LocalCluster<'_> {
                     format!("http://{}", node.admin),
                 ]
             });
-        let hint = if mode == RunMode::Interactive {
+        let hint = if is_check {
+            "Logs are deleted on success unless you pass --keep.\n".to_owned()
+        } else {
             let admin = self.plan.nodes[0].admin;
             format!("Open a dashboard in a browser, or run: phalanx members --admin {admin}\n")
-        } else {
-            "Logs are deleted on success unless you pass --keep.\n".to_owned()
         };
         format!(
             "{}\n\n{}{hint}Logs: {}\n",

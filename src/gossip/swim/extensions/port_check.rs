@@ -79,15 +79,6 @@ enum EvidenceStrength {
     Hint,
 }
 
-/// What prompted a port check.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum PortCheckTrigger {
-    /// This node's own probe or connection.
-    LocalEvidence,
-    /// Another member's report that the member is dead.
-    RemoteAccusation,
-}
-
 /// Prior evidence, which determines how to interpret a refused connection.
 #[derive(Clone, Copy, Debug)]
 struct ProcessExitEvidence {
@@ -102,7 +93,7 @@ struct ProcessExitEvidence {
 
 impl ProcessExitEvidence {
     /// Returns whether a refused connection would be enough to skip the suspicion timeout.
-    fn is_proof(&self) -> bool {
+    fn suggests_exit(&self) -> bool {
         self.strength != EvidenceStrength::Hint
     }
 }
@@ -172,19 +163,17 @@ impl ProbeHandler<'_> {
         generation: Generation,
         end: DisconnectKind,
     ) {
-        let is_current = self.sender.view.members.version(member).generation == generation;
-        let has_proof = self
-            .evidence(member)
-            .is_some_and(ProcessExitEvidence::is_proof);
-        if is_current && (end == DisconnectKind::Closed || !has_proof) {
-            let ttl = self.sender.context.config.failure_timeout;
-            let strength = if end == DisconnectKind::Closed {
-                EvidenceStrength::Proof
-            } else {
-                EvidenceStrength::Hint
-            };
-            self.record_evidence(member, strength, ttl);
+        if self.sender.view.members.version(member).generation != generation {
+            return;
         }
+        let strength = match end {
+            DisconnectKind::Closed => EvidenceStrength::Proof,
+            // Keep the stronger evidence.
+            DisconnectKind::Lost if self.may_have_exited(member) => return,
+            DisconnectKind::Lost => EvidenceStrength::Hint,
+        };
+        let ttl = self.sender.context.config.failure_timeout;
+        self.record_evidence(member, strength, ttl);
     }
 
     /// Handles another member's `Dead` accusation by checking the port, unless there is already
@@ -193,10 +182,7 @@ impl ProbeHandler<'_> {
         if self.evidence(member).is_none() {
             let ttl = self.sender.context.config.effective_probe_interval();
             self.record_evidence(member, EvidenceStrength::Confirmation, ttl);
-            if self
-                .start_port_check(member, PortCheckTrigger::RemoteAccusation)
-                .is_none()
-            {
+            if self.start_port_check(member, true).is_none() {
                 self.prober.ports.evidence.remove(&member);
             }
         }
@@ -215,10 +201,7 @@ impl ProbeHandler<'_> {
     /// Repeats the port check if there is still evidence that the process has exited. Call this
     /// when a newer record clears a suspicion.
     pub(crate) fn recheck_port(&mut self, member: MemberIndex) {
-        if self
-            .evidence(member)
-            .is_some_and(ProcessExitEvidence::is_proof)
-        {
+        if self.may_have_exited(member) {
             self.check_port(member);
         }
     }
@@ -226,20 +209,17 @@ impl ProbeHandler<'_> {
     /// Starts a port check on a live member. Returns the check's id, or `None` if it wasn't
     /// started.
     pub(crate) fn check_port(&mut self, member: MemberIndex) -> Option<u64> {
-        self.start_port_check(member, PortCheckTrigger::LocalEvidence)
+        self.start_port_check(member, false)
     }
 
     pub(crate) fn handle_port(&mut self, check: u64, state: PortState) -> Option<ProbeResult> {
         self.prober.probes.handle_port(check, state);
         let (member, started_at) = self.prober.ports.running.remove(&check)?;
-        let is_proof = self
-            .evidence(member)
-            .is_some_and(ProcessExitEvidence::is_proof);
         let is_live = self.sender.view.members.version(member).state.is_live();
         if state == PortState::Open {
             self.record_alive(member, started_at);
         }
-        let has_ended = state == PortState::Refused && is_proof && is_live;
+        let has_ended = state == PortState::Refused && is_live && self.may_have_exited(member);
         (has_ended && self.rule_out_own_proxy(member, started_at))
             .then_some(ProbeResult::ProcessEnded(member))
     }
@@ -265,7 +245,7 @@ impl ProbeHandler<'_> {
             .sample(&mut self.sender.context.rng, 4 * WITNESSES);
         let witnesses: Vec<_> = sampled
             .into_iter()
-            .filter(|other| self.evidence(*other).is_none_or(|it| !it.is_proof()))
+            .filter(|other| !self.may_have_exited(*other))
             .take(WITNESSES)
             .collect();
         let deadline = self.now + self.sender.context.config.failure_timeout;
@@ -295,7 +275,7 @@ impl ProbeHandler<'_> {
     /// older evidence that the member's process has exited.
     pub(crate) fn record_alive(&mut self, member: MemberIndex, sent_at: Timestamp) {
         let evidence = self.prober.ports.evidence.get(&member);
-        if evidence.is_some_and(|evidence| evidence.is_proof() && evidence.since <= sent_at) {
+        if evidence.is_some_and(|evidence| evidence.suggests_exit() && evidence.since <= sent_at) {
             let ttl = self.sender.context.config.effective_probe_interval();
             self.record_evidence(member, EvidenceStrength::Hint, ttl);
         }
@@ -319,8 +299,12 @@ impl ProbeHandler<'_> {
         (evidence.generation == generation && evidence.until > self.now).then_some(evidence)
     }
 
-    fn start_port_check(&mut self, member: MemberIndex, trigger: PortCheckTrigger) -> Option<u64> {
-        let is_remote_accusation = trigger == PortCheckTrigger::RemoteAccusation;
+    fn may_have_exited(&self, member: MemberIndex) -> bool {
+        self.evidence(member)
+            .is_some_and(ProcessExitEvidence::suggests_exit)
+    }
+
+    fn start_port_check(&mut self, member: MemberIndex, is_remote_accusation: bool) -> Option<u64> {
         let view = self.sender.view;
         let has_capacity = self.prober.ports.running.len() < PORT_CHECKS_MAX;
         let is_live = view.members.version(member).state.is_live();
@@ -329,8 +313,7 @@ impl ProbeHandler<'_> {
         }
         // There is no need to wait after a remote accusation. The accuser has either found the port
         // closed or already waited much longer than we would.
-        let is_closing =
-            !is_remote_accusation && self.evidence(member).is_some_and(|it| it.is_proof());
+        let is_closing = !is_remote_accusation && self.may_have_exited(member);
         let wait = if is_closing {
             CLOSING_TIME
         } else {

@@ -35,13 +35,6 @@ use phalanx_common::Timestamp;
 /// How far ahead of this node's incarnation an update can be and still be refuted.
 pub const INCARNATION_JUMP_MAX: u32 = 1 << 20;
 
-/// The kind of update about this node that it has to supersede.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum ForeignUpdate {
-    Record,
-    Accusation,
-}
-
 /// This node's own record, and whether it has left.
 #[derive(Debug)]
 pub(crate) struct LocalRecord {
@@ -126,7 +119,11 @@ impl LocalRecord {
             self.request_generation(context, record.generation);
             return false;
         }
-        self.bump_incarnation(now, context, record.incarnation, ForeignUpdate::Record)
+        let Some(incarnation) = self.incarnation_above(record.incarnation) else {
+            self.request_generation(context, self.member.generation());
+            return false;
+        };
+        self.refute(now, context, incarnation)
     }
 
     /// Handles an accusation against this node, returning whether it was refuted.
@@ -139,14 +136,17 @@ impl LocalRecord {
         let current = self.member.version();
         let is_ours = accusation.incarnation == current.incarnation
             || accusation.incarnation > current.incarnation && !self.signer.is_signing();
-        let applies = accusation.generation == current.generation && is_ours && !self.has_left;
-        applies
-            && self.bump_incarnation(
-                now,
-                context,
-                accusation.incarnation,
-                ForeignUpdate::Accusation,
-            )
+        if accusation.generation != current.generation || !is_ours || self.has_left {
+            return false;
+        }
+        let Some(incarnation) = self.incarnation_above(accusation.incarnation) else {
+            // Other members ignore the accusation unless it names our current version.
+            if accusation.incarnation == current.incarnation {
+                self.request_generation(context, current.generation);
+            }
+            return false;
+        };
+        self.refute(now, context, incarnation)
     }
 
     pub(crate) const fn member(&self) -> &Member {
@@ -166,30 +166,26 @@ impl LocalRecord {
         self.has_left
     }
 
-    /// Moves to a higher incarnation. If that isn't possible and other members might accept the
-    /// update, this requests a new generation instead. Other members might accept any record, but
-    /// only accept an accusation if it names this node's current version.
-    fn bump_incarnation(
+    /// Returns the incarnation that supersedes `other`, unless it would overflow or jump too far.
+    fn incarnation_above(&self, other: Incarnation) -> Option<Incarnation> {
+        let current = self.member.version().incarnation;
+        let jump = other.get().saturating_sub(current.get());
+        other.next().filter(|_| jump <= INCARNATION_JUMP_MAX)
+    }
+
+    /// Reissues our record with a higher incarnation. Only an injected fault makes this return
+    /// `false`.
+    fn refute(
         &mut self,
         now: Timestamp,
         context: &mut SwimContext,
-        above: Incarnation,
-        cause: ForeignUpdate,
+        incarnation: Incarnation,
     ) -> bool {
-        let current = self.member.version();
-        let jump = above.get().saturating_sub(current.incarnation.get());
-        let next = above.next().filter(|_| jump <= INCARNATION_JUMP_MAX);
-        let Some(incarnation) = next else {
-            if cause == ForeignUpdate::Record || jump == 0 {
-                self.request_generation(context, current.generation);
-            }
-            return false;
-        };
         context.stats.contested += 1;
         #[cfg(feature = "fault-injection")]
         let incarnation = match context.fault_switch {
             Some(FaultSwitch::RefutationDropped) => return false,
-            Some(FaultSwitch::IncarnationNotRaised) => current.incarnation,
+            Some(FaultSwitch::IncarnationNotRaised) => self.member.version().incarnation,
             _ => incarnation,
         };
         let record = MemberRecord {

@@ -9,8 +9,7 @@ use rand_pcg::Pcg64;
 use super::table::PARTS_MAX;
 use super::*;
 use crate::membership::links::{
-    LINKS_MAX, LIVENESS_PING, LinkClosure, LinkTable, QUEUED_BODIES_MAX, Received, RoundTrips,
-    STALL_TIMEOUT,
+    LINKS_MAX, LIVENESS_PING, LinkClosure, LinkTable, QUEUED_BODIES_MAX, RoundTrips, STALL_TIMEOUT,
 };
 use crate::membership::tests::Part;
 use crate::membership::tests::{NOW, add_member, node, record};
@@ -134,12 +133,8 @@ impl Fixture {
     ) -> Result<(), ProtocolViolation> {
         let last = part == Part::Last;
         let request = self.input(|node| {
-            let received = match reply {
-                Reply::Ack { .. } => Received::Ack,
-                _ => Received::Other,
-            };
-            node.links
-                .record_received(&mut node.context, link, received);
+            let is_ack = matches!(reply, Reply::Ack { .. });
+            node.links.record_received(&mut node.context, link, is_ack);
             node.requests.receive(&node.context, link, id, reply, last)
         })?;
         let notice = if last { Notice::Done } else { Notice::Part };
@@ -463,10 +458,7 @@ fn arriving_bytes_prevent_a_stall() {
     fixture.request("a");
     for _ in 0..10 {
         fixture.advance(1_400);
-        fixture.input(|node| {
-            node.links
-                .record_received(&mut node.context, link, Received::Other)
-        });
+        fixture.input(|node| node.links.record_received(&mut node.context, link, false));
     }
     assert_eq!((fixture.take_notices(), fixture.dials.len()), (vec![], 0));
 }
