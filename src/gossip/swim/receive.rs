@@ -68,8 +68,8 @@ impl Swim {
                 self.view.members.replace_dead_record(now, index, &record);
             }
             _ => {
-                let changed = self.updates(now).apply_record(index, &record);
-                self.handle_change(now, Some(changed));
+                let (index, change) = self.updates(now).apply_record(index, &record);
+                self.handle_change(now, index, change);
             }
         }
         Ok(true)
@@ -83,7 +83,10 @@ impl Swim {
     ) -> bool {
         if accusation.id != self.view.local.id().as_str() {
             let changed = self.updates(now).apply_accusation(accusation);
-            let is_new = self.handle_change(now, changed);
+            let is_new = changed.is_some();
+            if let Some((index, change)) = changed {
+                self.handle_change(now, index, change);
+            }
             if accusation.kind != AccusationKind::Suspect
                 && let Some(index) = self.view.members.find(accusation.id)
                 && accusation

@@ -46,21 +46,19 @@ impl StaleMembers {
         is_due.then(|| self.members.iter().copied().collect())
     }
 
-    /// Handles the record of a member that has just joined, restarted or come back. Returns whether
-    /// the member is stale.
-    pub(crate) fn handle_join(&mut self, now: Timestamp, index: MemberIndex) -> bool {
+    /// Handles the record of a member that has just joined, restarted or come back.
+    pub(crate) fn handle_join(&mut self, now: Timestamp, index: MemberIndex) {
         if now < self.backlog_until {
             self.members.insert(index);
         }
-        self.handle_update(now, index)
+        self.handle_update(now, index);
     }
 
-    /// Handles a newer record of a live member. Returns whether the member is stale.
-    pub(crate) fn handle_update(&mut self, now: Timestamp, index: MemberIndex) -> bool {
+    /// Handles a newer record of a live member.
+    pub(crate) fn handle_update(&mut self, now: Timestamp, index: MemberIndex) {
         if now >= self.backlog_until {
             self.remove(index);
         }
-        self.contains(index)
     }
 
     pub(crate) fn handle_ack(&mut self, from: MemberIndex, sent_at: Timestamp) {

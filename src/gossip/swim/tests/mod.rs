@@ -71,7 +71,7 @@ fn declare_dead(swim: &mut Swim, name: &str) {
     let change = swim
         .updates(START)
         .declare_dead(index, DeathCause::Unresponsive, true);
-    swim.handle_change(START, Some((index, change)));
+    swim.handle_change(START, index, change);
     swim.finish(START);
 }
 
