@@ -9,7 +9,7 @@
 //! clusters of more than seven members, is that two members become suspect within two probe
 //! intervals. The next step depends on who acks:
 //!
-//! * If nobody acks, the fault lies with this node and no further action is taken.
+//! * If nobody acks, the fault probably lies with this node, so it probes nobody.
 //! * If anyone acks, the node immediately probes each silent member, using a recent responder as a
 //!   relay.
 //! * If most of the sample is still silent half a probe interval later, a larger burst follows. The
@@ -45,8 +45,8 @@ const BURST_SIZE_AFTER_SUSPICIONS: usize = 16;
 const SUSPICION_WINDOW_INTERVALS: u32 = 2;
 /// Size of follow-up bursts.
 const BURST_SIZE_MAX: usize = 32;
-/// How many times a burst pings a silent member.
-const PINGS: u32 = 3;
+/// How many times a burst repeats its ping to a silent member.
+const RETRIES: u32 = 2;
 /// Number of ping timeouts needed to trigger a burst.
 const TIMEOUTS_THRESHOLD: u32 = 2;
 const TIMEOUTS_MAX: u32 = 4;
@@ -82,8 +82,17 @@ struct ActiveProbeBurst {
     /// How many members were actually pinged.
     sampled: usize,
     acked: usize,
-    pings: u32,
+    next_step: BurstStep,
     next_at: Timestamp,
+}
+
+/// The steps of a burst, in order.
+#[derive(Clone, Copy, Debug)]
+enum BurstStep {
+    Ping,
+    Retry { remaining: u32 },
+    Probe,
+    Conclude,
 }
 
 impl ProbeBurst {
@@ -195,7 +204,7 @@ impl ProbeHandler<'_> {
             sampled: unacked.len(),
             acked: 0,
             unacked,
-            pings: 0,
+            next_step: BurstStep::Ping,
             next_at: self.now,
         });
     }
@@ -213,51 +222,74 @@ impl ProbeHandler<'_> {
         if is_late {
             return;
         }
-        burst.next_at = self.now + timeout;
-        if burst.pings == 0 {
-            for index in &burst.unacked {
-                let nonce = self.nonce(*index, PingPurpose::Burst);
-                self.sender.ping(*index, nonce);
-            }
-        } else if burst.pings < PINGS {
-            burst
-                .unacked
-                .retain(|index| self.is_alive(*index) || self.can_confirm(*index));
-            for index in &burst.unacked {
-                let nonce = self.nonce(*index, PingPurpose::Burst);
-                let channel = self.sender.channel_to(*index);
-                self.sender.ping_without_updates(*index, nonce, channel);
-            }
-        } else if burst.pings == PINGS {
-            // Confirmations shorten the suspicion timeout. Only add them in clusters large enough
-            // for batching to compensate. Otherwise, members that pause together would get less
-            // time to refute than a member that pauses alone.
-            let confirms = self.order.len() >= SMALL_CLUSTER_MAX
-                && burst.sampled - burst.acked >= MASS_FAILURE_MIN;
-            burst.unacked.retain(|index| {
-                let is_wanted = self.is_alive(*index) || confirms && self.can_confirm(*index);
-                is_wanted && !self.prober.probes.is_probing(*index)
-            });
-            if burst.acked > 0 {
+        match burst.next_step {
+            BurstStep::Ping => {
                 for index in &burst.unacked {
-                    self.probe_out_of_turn(*index, ProbeCause::Burst);
+                    let nonce = self.nonce(*index, PingPurpose::Burst);
+                    self.sender.ping(*index, nonce);
                 }
+                burst.next_step = BurstStep::Retry { remaining: RETRIES };
+                burst.next_at = self.now + timeout;
             }
-            burst.next_at = self.now + interval / 2;
-        } else {
-            if burst.acked > 0 && burst.acked + 1 >= burst.sampled {
-                self.prober.burst.record_false_alarm(burst.start, interval);
+            BurstStep::Retry { remaining } => {
+                self.ping_silent_members(&mut burst);
+                burst.next_step = match remaining - 1 {
+                    0 => BurstStep::Probe,
+                    remaining => BurstStep::Retry { remaining },
+                };
+                burst.next_at = self.now + timeout;
             }
-            // Receiving acks for older pings suggests that this node is slow.
-            let is_late = self.prober.late_acks.has_stray_since(burst.start);
-            let is_useful = burst.acked > 0 || (!is_late && burst.size < BURST_SIZE_MAX);
-            if 2 * burst.unacked.len() > burst.size.min(self.order.len()) && is_useful {
-                self.start_burst(BURST_SIZE_MAX);
+            BurstStep::Probe => {
+                self.probe_silent_members(&mut burst);
+                burst.next_step = BurstStep::Conclude;
+                burst.next_at = self.now + interval / 2;
             }
-            return;
+            BurstStep::Conclude => return self.conclude_burst(&burst, interval),
         }
-        burst.pings += 1;
         self.prober.burst.running = Some(burst);
+    }
+
+    fn ping_silent_members(&mut self, burst: &mut ActiveProbeBurst) {
+        burst
+            .unacked
+            .retain(|index| self.is_alive(*index) || self.can_confirm(*index));
+        for index in &burst.unacked {
+            let nonce = self.nonce(*index, PingPurpose::Burst);
+            let channel = self.sender.channel_to(*index);
+            self.sender.ping_without_updates(*index, nonce, channel);
+        }
+    }
+
+    fn probe_silent_members(&mut self, burst: &mut ActiveProbeBurst) {
+        // Confirmations shorten the suspicion timeout. Only add them in clusters large enough for
+        // batching to compensate. Otherwise, members that pause together would get less time to
+        // refute than a member that pauses alone.
+        let confirms = self.order.len() >= SMALL_CLUSTER_MAX
+            && burst.sampled - burst.acked >= MASS_FAILURE_MIN;
+        burst.unacked.retain(|index| {
+            let is_wanted = self.is_alive(*index) || confirms && self.can_confirm(*index);
+            is_wanted && !self.prober.probes.is_probing(*index)
+        });
+        if burst.acked > 0 {
+            for index in &burst.unacked {
+                self.probe_out_of_turn(*index, ProbeCause::Burst);
+            }
+        }
+    }
+
+    /// Records a false alarm if at most one member stayed silent, and follows up with a larger
+    /// burst if most of them did.
+    fn conclude_burst(&mut self, burst: &ActiveProbeBurst, interval: Duration) {
+        if burst.acked > 0 && burst.acked + 1 >= burst.sampled {
+            self.prober.burst.record_false_alarm(burst.start, interval);
+        }
+        // Receiving acks for older pings suggests that this node is slow.
+        let is_slow = self.prober.late_acks.has_stray_since(burst.start);
+        let is_useful = burst.acked > 0 || (!is_slow && burst.size < BURST_SIZE_MAX);
+        let is_mostly_silent = 2 * burst.unacked.len() > burst.size.min(self.order.len());
+        if is_mostly_silent && is_useful {
+            self.start_burst(BURST_SIZE_MAX);
+        }
     }
 
     fn is_alive(&self, index: MemberIndex) -> bool {
