@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
 use crate::membership::context::MembershipContext;
-use crate::membership::output::{Event, MembershipOutput};
+use crate::membership::output::Event;
 use phalanx_common::Timestamp;
 use phalanx_gossip::member::{Lifecycle, MemberRecord};
 use phalanx_gossip::refusal::Refusal;
@@ -54,7 +54,7 @@ pub(super) fn reported_code(
 /// Returns whether a refusal is part of normal operation and not worth reporting. That covers clean
 /// closes, leaving nodes and peers that are told to join first. It also covers members without
 /// messaging, since the caller already gets that code as an error.
-const fn is_routine(code: RefusalCode) -> bool {
+pub(super) const fn is_routine(code: RefusalCode) -> bool {
     matches!(
         code,
         RefusalCode::ConnectionClosed
@@ -68,29 +68,29 @@ const fn is_routine(code: RefusalCode) -> bool {
 pub(super) struct RefusalCounters(BTreeMap<RefusalCode, RefusalStats>);
 
 impl RefusalCounters {
+    pub(super) fn count(&mut self, now: Timestamp, refusal: &Refusal) {
+        let code = refusal.code;
+        let earlier = self.0.get(&code).map_or(0, |stats| stats.count);
+        let stats = RefusalStats {
+            code,
+            count: earlier.saturating_add(1),
+            last_peer: refusal.peer,
+            last_at: now,
+            last_correlation: refusal.correlation,
+        };
+        self.0.insert(code, stats);
+    }
+
     /// Returns an entry for each code seen so far, sorted by code.
     pub(super) fn list(&self) -> Vec<RefusalStats> {
         self.0.values().copied().collect()
     }
 }
 
-/// Counts a refusal and, unless it's routine, emits an event wrapped by `to_output`.
-pub(super) fn record(
-    context: &mut MembershipContext,
-    refusal: Refusal,
-    to_output: Option<fn(Event) -> MembershipOutput>,
-) {
-    let code = refusal.code;
-    let earlier = context.refusals.0.get(&code).map_or(0, |stats| stats.count);
-    let stats = RefusalStats {
-        code,
-        count: earlier.saturating_add(1),
-        last_peer: refusal.peer,
-        last_at: context.now,
-        last_correlation: refusal.correlation,
-    };
-    context.refusals.0.insert(code, stats);
-    if let Some(to_output) = to_output.filter(|_| !is_routine(code)) {
-        context.emit(to_output(Event::Refused(refusal)));
+/// Counts a refusal and reports it unless it's routine.
+pub(super) fn record(context: &mut MembershipContext, refusal: Refusal) {
+    context.refusals.count(context.now, &refusal);
+    if !is_routine(refusal.code) {
+        context.report(Event::Refused(refusal));
     }
 }

@@ -290,7 +290,7 @@ impl Membership {
         if closed.is_unexpected {
             let reason = self.outgoing.reason(closed.addr);
             self.discovery
-                .report_refusal(context, closed.refusal.clone(), reason);
+                .handle_refusal(context, closed.refusal.clone(), reason);
         }
         match &closed.owner {
             LinkOwner::Accepted | LinkOwner::Messages(..) => {}
