@@ -11,7 +11,7 @@
 //! | 4 | [`event`] | events reported to the application, and their descriptions |
 //! | 5 | [`swim`] | failure detection, suspicions, gossip and syncs |
 //!
-//! Each module may only import from lower layers, which a test enforces. There is also a
+//! These modules may only import from lower layers, which a test enforces. There is also a
 //! `fault_injection` module that lets tests break a node on purpose. It requires the
 //! `fault-injection` feature, which only dev-dependencies enable.
 //!
@@ -27,7 +27,7 @@
 //!
 //! * Decoding never panics, and its allocations are proportional to the size of the input.
 //! * Only a member can increment its own incarnation, and a member's version in a view never
-//!   decreases.
+//!   decreases until the member is forgotten.
 //! * The same inputs and seed always produce the same outputs. Hash maps are never iterated where
 //!   their order could affect an output.
 //!

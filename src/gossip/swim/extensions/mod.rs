@@ -1,4 +1,4 @@
-//! Extensions to SWIM and Lifeguard.
+//! The larger additions to SWIM's and Lifeguard's failure detection.
 //!
 //! Each module explains the problem it solves and names a test that fails without it. Extensions
 //! are ordinary methods called directly by the core protocol, and can't be disabled.
