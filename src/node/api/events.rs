@@ -191,7 +191,7 @@ mod tests {
     use crate::messaging::MessagingState;
     use crate::runtime::clock::NodeClock;
     use crate::runtime::system::SystemRuntime;
-    use crate::state::work::WorkTracker;
+    use crate::work::WorkTracker;
     use crate::{EVENTS_MAX, MessagingConfig, Node, NodeStopped, StopReason};
     use phalanx_gossip::member::{MemberId, Metadata, Role};
     use phalanx_protocol::crypto::RngSeed;

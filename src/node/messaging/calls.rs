@@ -7,7 +7,7 @@ use bytes::Bytes;
 use super::MessagingState;
 use super::pool::ChannelPool;
 use crate::messaging::connection::{CallKind, MessageChannel};
-use crate::state::dial_limit::DialLimit;
+use crate::transport::dial_limit::DialLimit;
 use phalanx_common::Timestamp;
 use phalanx_gossip::member::MemberId;
 use phalanx_messages::MessageError;

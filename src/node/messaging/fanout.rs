@@ -12,7 +12,7 @@ use tokio::task::JoinSet;
 
 use super::connection::CallKind;
 use super::{MessageError, MessagingState};
-use crate::state::dial_limit::DialLimit;
+use crate::transport::dial_limit::DialLimit;
 use phalanx_gossip::member::MemberId;
 use phalanx_gossip::wire::refusal::RefusalCode;
 

@@ -58,8 +58,8 @@ pub use stats::RequestStats;
 
 use crate::runtime::clock::NodeClock;
 use crate::state::shared::NodeState;
-use crate::state::work::{WorkGuard, WorkTracker};
 use crate::telemetry::log_limiter::LogLimiter;
+use crate::work::{WorkGuard, WorkTracker};
 use phalanx_gossip::member::MemberId;
 use phalanx_messages::{CertFingerprint, ConnectionPool, DeliveryStatus, PoolNodeTask};
 use pool::ChannelPool;

@@ -15,7 +15,7 @@ use tokio::time::{Instant, timeout};
 use super::stats::RequestStats;
 use crate::messaging::connection::MessageChannel;
 use crate::runtime::clock::NodeClock;
-use crate::state::dial_limit::DialLimit;
+use crate::transport::dial_limit::DialLimit;
 use phalanx_common::Timestamp;
 use phalanx_gossip::member::MemberId;
 use phalanx_messages::{

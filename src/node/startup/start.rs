@@ -27,12 +27,12 @@ use crate::state::incidents::ReloadTarget;
 #[cfg(not(feature = "messaging"))]
 use crate::state::message_layer::NoMessaging;
 use crate::state::shared::NodeState;
-use crate::state::work::WorkTracker;
 use crate::transport::quic::QuicEndpoint;
 use crate::transport::quic_fallback::QuicDialer;
 use crate::transport::tcp::{BindError, ClusterListener};
 use crate::transport::udp::GossipSocket;
 use crate::transport::{Transport, TransportSecurity, tcp};
+use crate::work::WorkTracker;
 use phalanx_gossip::member::{MemberId, Role};
 use phalanx_protocol::crypto::RngSeed;
 use phalanx_protocol::membership::{

@@ -10,8 +10,8 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, Sleep, sleep, timeout};
 
 use super::command::{BarrierPoll, InternalCommand};
-use super::dial_limit::DialLimit;
 use super::shared::NodeState;
+use crate::transport::dial_limit::DialLimit;
 use phalanx_gossip::member::MemberId;
 use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_protocol::membership::{BarrierOutcome, PropagationBarrier};

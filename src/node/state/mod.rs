@@ -4,9 +4,7 @@
 pub(crate) mod barrier;
 pub(crate) mod command;
 pub(crate) mod connections;
-pub(crate) mod dial_limit;
 pub(crate) mod incidents;
 pub(crate) mod message_layer;
 pub(crate) mod quorum;
 pub(crate) mod shared;
-pub(crate) mod work;
