@@ -206,13 +206,6 @@ impl MessageError {
             RemoteFailure::Cancelled => return None,
         })
     }
-
-    pub(crate) const fn from_dial(code: RefusalCode) -> Self {
-        match code {
-            RefusalCode::HandshakeTimeout | RefusalCode::Unreachable => Self::Unreachable { code },
-            code => Self::Refused { code },
-        }
-    }
 }
 
 // Other crates can't construct non-exhaustive variants directly.

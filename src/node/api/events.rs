@@ -188,7 +188,7 @@ mod tests {
     use tokio::sync::mpsc;
 
     use super::*;
-    use crate::messaging::MessagingState;
+    use crate::messaging::MessageLayer;
     use crate::runtime::clock::NodeClock;
     use crate::runtime::system::SystemRuntime;
     use crate::work::WorkTracker;
@@ -230,7 +230,7 @@ mod tests {
         let options = MessagingConfig::default();
         let clock = NodeClock::start(Arc::new(SystemRuntime::default()));
         let work = WorkTracker::default();
-        let (messaging, _) = MessagingState::new(id, None, options, clock.clone(), work.clone());
+        let messaging = MessageLayer::new(id, None, options, clock.clone(), work.clone(), drop);
         let (commands, _) = mpsc::unbounded_channel();
         Arc::new(NodeState::new(
             clock,

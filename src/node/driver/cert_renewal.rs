@@ -10,7 +10,6 @@ use super::Driver;
 use crate::driver::cert_reload::{Presented, log_presented};
 use crate::error::ReloadError;
 use crate::state::command::{ReloadOutcome, ReloadReplySender};
-use crate::state::message_layer::LayerEvent;
 use crate::transport::TransportSecurity;
 use phalanx_common::{UtcDateTime, WallClock};
 use phalanx_gossip::wire::hello::{IdentityClaims, SignedIdentity};
@@ -95,8 +94,7 @@ impl Driver {
             self.dial_config
                 .security
                 .send_replace(TransportSecurity::Tls(tls));
-            let changed = LayerEvent::CertificateChanged(leaf);
-            self.shared.messaging.notify(changed);
+            self.shared.messaging.set_certificate(leaf);
         }
     }
 

@@ -30,7 +30,6 @@ use super::Driver;
 use super::tasks::TaskResult;
 use crate::error::StopReason;
 use crate::state::barrier::{SilentMembers, poll_members};
-use crate::state::message_layer::LayerEvent;
 use crate::state::shared::NodeState;
 use phalanx_common::Timestamp;
 use phalanx_protocol::membership::{Membership, PropagationBarrier};
@@ -94,10 +93,10 @@ impl Driver {
         };
         let shared = &self.shared;
         shared.work.close();
-        let open = shared.messaging.open_work();
+        let streams = shared.messaging.streams();
         let handlers = shared.work.running_handlers();
-        let calls = shared.work.operations() + open.inbound_calls;
-        let has_work = handlers + calls + open.streams > 0;
+        let calls = shared.work.operations() + shared.messaging.inbound_calls();
+        let has_work = handlers + calls + streams > 0;
         let progress = &mut self.leave;
         let is_alone = PropagationBarrier::members(&shared.core()).next().is_none();
         let propagated = progress.propagated_version.load(Ordering::Relaxed);
@@ -107,13 +106,13 @@ impl Driver {
             tracing::warn!(
                 handlers,
                 calls,
-                streams = open.streams,
+                streams,
                 unconfirmed_metadata,
                 "leave timed out; abandoning unfinished work"
             );
             // Cancel the work now, or it could finish during the announcement and contradict the
             // warning.
-            shared.messaging.notify(LayerEvent::LeaveTimedOut);
+            shared.messaging.cancel_work();
         }
         self.feed(|core, now| core.leave(now, deadline));
     }

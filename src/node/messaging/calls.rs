@@ -4,19 +4,18 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::MessagingState;
-use super::pool::ChannelPool;
+use super::MessageLayer;
 use crate::messaging::connection::{CallKind, MessageChannel};
 use crate::transport::dial_limit::DialLimit;
 use phalanx_common::Timestamp;
 use phalanx_gossip::member::MemberId;
 use phalanx_messages::MessageError;
 
-impl MessagingState {
+impl MessageLayer {
     pub(super) fn attempts<'a>(&'a self, to: &'a MemberId, timeout: Duration) -> CallAttempts<'a> {
-        let started = self.pool.now();
+        let started = self.clock.now();
         CallAttempts {
-            pool: &self.pool,
+            layer: self,
             to,
             started,
             deadline: started + timeout,
@@ -52,17 +51,17 @@ impl MessagingState {
         payload: Bytes,
         kind: CallKind,
     ) -> Result<Bytes, MessageError> {
-        let outcome = loop {
-            let (channel, remaining) = match attempts.next().await {
-                Ok(next) => next,
-                Err(error) => break Err(error),
-            };
-            let reply = channel.call(subject, payload.clone(), remaining, kind);
-            if let Some(outcome) = attempts.final_result(reply.await) {
-                break outcome;
+        let outcome = async {
+            loop {
+                let (channel, timeout) = attempts.next().await?;
+                match channel.call(subject, payload.clone(), timeout, kind).await {
+                    Ok(reply) => return Ok(reply),
+                    Err(error) => attempts.check_retry(error)?,
+                }
             }
-        };
-        let elapsed = self.pool.now().saturating_since(attempts.started);
+        }
+        .await;
+        let elapsed = self.clock.now().saturating_since(attempts.started);
         self.recorder.record(elapsed, &outcome);
         outcome
     }
@@ -70,7 +69,7 @@ impl MessagingState {
 
 /// Tracks the deadline and retries while calling a member or opening a stream to it.
 pub(super) struct CallAttempts<'a> {
-    pool: &'a ChannelPool,
+    layer: &'a MessageLayer,
     to: &'a MemberId,
     started: Timestamp,
     deadline: Timestamp,
@@ -82,25 +81,13 @@ pub(super) struct CallAttempts<'a> {
 impl CallAttempts<'_> {
     /// Returns a channel for the next attempt, along with the time remaining.
     pub(super) async fn next(&self) -> Result<(MessageChannel, Duration), MessageError> {
-        let channel = self
-            .pool
-            .channel(self.to, self.deadline, self.dials)
-            .await?;
-        Ok((channel, self.deadline.saturating_since(self.pool.now())))
+        let pool = &self.layer.pool;
+        let channel = pool.channel(self.to, self.deadline, self.dials).await?;
+        Ok((channel, self.layer.clock.until(self.deadline)))
     }
 
-    /// Returns `result` if it is final, or `None` if the call should be retried.
-    pub(super) fn final_result<T>(
-        &mut self,
-        result: Result<T, MessageError>,
-    ) -> Option<Result<T, MessageError>> {
-        match result {
-            Ok(result) => Some(Ok(result)),
-            Err(error) => self
-                .pool
-                .check_retry(error, &mut self.retries)
-                .err()
-                .map(Err),
-        }
+    /// Returns `Ok` if a failed attempt should be retried, or else the error to report.
+    pub(super) fn check_retry(&mut self, error: MessageError) -> Result<(), MessageError> {
+        self.layer.pool.check_retry(error, &mut self.retries)
     }
 }

@@ -11,7 +11,7 @@ use parking_lot::{Mutex, MutexGuard};
 use tokio::task::JoinSet;
 
 use super::connection::CallKind;
-use super::{MessageError, MessagingState};
+use super::{MessageError, MessageLayer};
 use crate::transport::dial_limit::DialLimit;
 use phalanx_gossip::member::MemberId;
 use phalanx_gossip::wire::refusal::RefusalCode;
@@ -142,7 +142,7 @@ impl Drop for BacklogGuard {
     }
 }
 
-impl MessagingState {
+impl MessageLayer {
     /// Starts a call to each member. One-way messages count against the backlog, and keep running
     /// if the result is dropped.
     pub(super) fn call_each<T: Send + 'static>(
@@ -204,7 +204,7 @@ impl MessagingState {
 
     /// Logs a failed broadcast, since most senders never look at the outcomes.
     fn warn_of_broadcast(&self, member: &MemberId, subject: &str, error: &MessageError) {
-        let now = self.pool.now();
+        let now = self.clock.now();
         let is_first = self.warnings.lock().is_first(now, error.name());
         if is_first {
             tracing::warn!(

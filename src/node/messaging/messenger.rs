@@ -13,7 +13,7 @@ use super::registry::{StreamHandlerFuture, is_valid_subject};
 #[cfg(doc)]
 use super::{HandlerError, MessagingConfig};
 use super::{
-    HandlerGuard, IncomingStream, IntoReply, MemberResults, MessageError, MessagingState,
+    HandlerGuard, IncomingStream, IntoReply, MemberResults, MessageError, MessageLayer,
     MessagingStats, Request,
 };
 use phalanx_gossip::member::MemberId;
@@ -45,7 +45,7 @@ const NOT_A_SUBJECT: &str = "subject must be 1 to 255 bytes";
 /// # phalanx_node::doctest::with_node(example);
 /// ```
 #[derive(Clone)]
-pub struct Messenger(pub(crate) Arc<MessagingState>);
+pub struct Messenger(pub(crate) Arc<MessageLayer>);
 
 impl Messenger {
     /// Registers a handler for requests and one-way messages sent to `subject`.
@@ -473,9 +473,9 @@ impl Messenger {
         let mut attempts = self.0.attempts(to, timeout);
         loop {
             let (channel, remaining) = attempts.next().await?;
-            let opened = channel.open_stream(subject, remaining).await;
-            if let Some(opened) = attempts.final_result(opened) {
-                return opened;
+            match channel.open_stream(subject, remaining).await {
+                Ok(stream) => return Ok(stream),
+                Err(error) => attempts.check_retry(error)?,
             }
         }
     }

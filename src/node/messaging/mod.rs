@@ -14,7 +14,7 @@
 //! | module | responsibility |
 //! |---|---|
 //! | `messenger` | [`Messenger`], the public handle |
-//! | `layer` | the node's side of the boundary, implementing `MessageLayer` |
+//! | `layer` | the methods that the driver calls, stubbed out by `disabled.rs` without the feature |
 //! | `pool` | open connections and the callers waiting for one |
 //! | [`connection`] | the task that runs a session on one connection |
 //! | `calls`, `fanout` | outgoing calls to one member or many, and their retries |
@@ -40,87 +40,73 @@ mod registry;
 mod request;
 mod stats;
 
-use std::any::Any;
 use std::fmt;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-use tokio::sync::mpsc;
 
 pub use config::{MESSAGE_LEN_MAX, MessagingConfig};
 pub use fanout::MemberResults;
 pub use messenger::Messenger;
 pub use phalanx_messages::MessageError;
-pub use pool::MessagingStats;
 pub use registry::HandlerGuard;
 pub use request::{HandlerError, IncomingStream, IntoReply, Request};
-pub use stats::RequestStats;
+pub use stats::{MessagingStats, RequestStats};
 
 use crate::runtime::clock::NodeClock;
-use crate::state::shared::NodeState;
 use crate::telemetry::log_limiter::LogLimiter;
 use crate::work::{WorkGuard, WorkTracker};
 use phalanx_gossip::member::MemberId;
-use phalanx_messages::{CertFingerprint, ConnectionPool, DeliveryStatus, PoolNodeTask};
-use pool::ChannelPool;
+use pool::Pool;
 use registry::HandlerRegistry;
 use stats::RequestRecorder;
 
-/// The layer's state, shared by all of a node's messengers.
-pub(crate) struct MessagingState {
+/// A node's connections and handlers, shared between its driver and all of its messengers.
+pub(crate) struct MessageLayer {
     options: MessagingConfig,
-    pool: ChannelPool,
+    pool: Pool,
     registry: Arc<HandlerRegistry>,
     recorder: RequestRecorder,
     backlog: Arc<fanout::BroadcastBacklog>,
     /// Rate-limits warnings about failed broadcasts, keyed by error name.
     warnings: Mutex<LogLimiter<&'static str>>,
     local: MemberId,
+    clock: NodeClock,
     work: WorkTracker,
     /// Lets a test take over authenticated connections instead of running sessions on them.
     #[cfg(test)]
-    pub(crate) raw_connections: std::sync::OnceLock<mpsc::UnboundedSender<connection::MessageIo>>,
+    pub(crate) raw_connections:
+        std::sync::OnceLock<tokio::sync::mpsc::UnboundedSender<connection::MessageIo>>,
 }
 
-impl MessagingState {
-    /// Creates the layer, along with the queue to pass to [`MessagingState::run`].
+impl MessageLayer {
+    /// Creates the layer, which will call `dial` whenever it needs a connection to a member.
     pub(crate) fn new(
         local: MemberId,
-        certificate: CertFingerprint,
+        certificate: Option<[u8; 32]>,
         options: MessagingConfig,
         clock: NodeClock,
         work: WorkTracker,
-    ) -> (Arc<Self>, mpsc::UnboundedReceiver<PoolNodeTask>) {
-        let (sender, tasks) = mpsc::unbounded_channel();
+        dial: impl Fn(MemberId) + Send + Sync + 'static,
+    ) -> Arc<Self> {
         let registry = HandlerRegistry::new(options, clock.clone(), work.handlers.clone());
-        let messaging = Self {
-            local: local.clone(),
+        Arc::new(Self {
             options,
+            pool: Pool::new(local.clone(), certificate, clock.clone(), Arc::new(dial)),
             registry: Arc::new(registry),
-            pool: ChannelPool::new(ConnectionPool::new(local, certificate), clock, sender),
             recorder: RequestRecorder::default(),
             backlog: Arc::default(),
             warnings: Mutex::new(LogLimiter::new()),
+            local,
+            clock,
             work,
             #[cfg(test)]
             raw_connections: std::sync::OnceLock::new(),
-        };
-        (Arc::new(messaging), tasks)
-    }
-
-    /// Returns a node's layer, which the node itself only knows as a trait object.
-    pub(crate) fn of(node: &NodeState) -> Arc<Self> {
-        let layer: Arc<dyn Any + Send + Sync> = node.messaging.clone();
-        layer
-            .downcast()
-            .expect("the feature always installs this layer")
+        })
     }
 
     fn begin_work(&self) -> Result<WorkGuard, MessageError> {
-        self.work.begin().ok_or_else(|| {
-            self.pool
-                .feed(|pool, _| pool.stopped_error(DeliveryStatus::NotSent))
-        })
+        self.work.begin().ok_or_else(|| self.pool.stopped_error())
     }
 
     pub(crate) fn stats(&self) -> MessagingStats {
@@ -133,8 +119,8 @@ impl MessagingState {
     }
 }
 
-impl fmt::Debug for MessagingState {
+impl fmt::Debug for MessageLayer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("MessagingState").finish_non_exhaustive()
+        f.debug_struct("MessageLayer").finish_non_exhaustive()
     }
 }

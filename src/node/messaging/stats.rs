@@ -1,4 +1,4 @@
-//! Counts the outcomes of outgoing calls, for monitoring.
+//! Messaging statistics, for monitoring.
 
 use std::time::Duration;
 
@@ -6,6 +6,31 @@ use parking_lot::Mutex;
 
 use phalanx_gossip::swim::RttHistogram;
 use phalanx_messages::MessageError;
+
+/// Statistics for a node's messages and streams.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct MessagingStats {
+    /// The number of message connections to other members.
+    pub connections: usize,
+    /// The number of requests and one-way messages in flight, in both directions.
+    pub calls: usize,
+    /// The number of open streams, in both directions.
+    pub streams: usize,
+    /// The number of callers waiting for a connection.
+    pub waiting: usize,
+    /// Total bytes received, including framing overhead.
+    pub bytes_in: u64,
+    /// Total bytes sent, including framing overhead.
+    pub bytes_out: u64,
+    /// The number of subjects that have a handler on this node.
+    pub subjects: usize,
+    /// The number of one-way messages whose handler on this node returned an error or panicked.
+    pub one_way_failures: u64,
+    /// Outcomes of the requests and one-way messages that this node has sent.
+    #[doc(hidden)]
+    pub requests: RequestStats,
+}
 
 /// Outcomes of the requests and one-way messages that this node has sent since startup.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -17,15 +17,14 @@ use crate::driver::cert_reload::{CertReloader, DEBOUNCE_DELAY, REQUESTS_MAX};
 use crate::driver::tasks::DialConfig;
 use crate::driver::{Driver, DriverSetup};
 use crate::error::{ConfigField, StartError};
-#[cfg(feature = "messaging")]
-use crate::messaging::MessagingState;
+use crate::messaging::MessageLayer;
 use crate::runtime::clock::NodeClock;
 use crate::runtime::listen_addr;
 use crate::runtime::traits::{NodeChange, NodeControl, NodeRuntime};
 use crate::security::rotation::CertRotation;
+#[cfg(feature = "messaging")]
+use crate::state::command::InternalCommand;
 use crate::state::incidents::ReloadTarget;
-#[cfg(not(feature = "messaging"))]
-use crate::state::message_layer::NoMessaging;
 use crate::state::shared::NodeState;
 use crate::transport::quic::QuicEndpoint;
 use crate::transport::quic_fallback::QuicDialer;
@@ -232,16 +231,22 @@ pub(crate) fn assemble(config: &NodeConfig, resources: BoundSockets) -> (Node, D
     let LocalMemberConfig { id, advertised, .. } = &options.local;
     let token = token.zip(options.token.clone());
     let work = WorkTracker::default();
+    let (internal_sender, internal_commands) = mpsc::unbounded_channel();
     #[cfg(feature = "messaging")]
-    let (messaging, pool_tasks) = MessagingState::new(
-        id.clone(),
-        options.certificate.map(|certificate| certificate.leaf),
-        config.messaging,
-        clock.clone(),
-        work.clone(),
-    );
+    let messaging = {
+        let driver = internal_sender.clone();
+        MessageLayer::new(
+            id.clone(),
+            options.certificate.map(|certificate| certificate.leaf),
+            config.messaging,
+            clock.clone(),
+            work.clone(),
+            // If the driver is gone, it has already stopped the layer and failed its callers.
+            move |to| drop(driver.send(InternalCommand::DialMessages(to))),
+        )
+    };
     #[cfg(not(feature = "messaging"))]
-    let messaging = Arc::new(NoMessaging);
+    let messaging = Arc::new(MessageLayer);
     let choice = address.choice();
     tracing::info!(node = %id, %bound, %advertised, tls = tls.is_some(), udp = udp.is_some(), quic = options.local.quic, "listening");
     if choice.rule != Rule::Literal {
@@ -256,7 +261,6 @@ pub(crate) fn assemble(config: &NodeConfig, resources: BoundSockets) -> (Node, D
         core.handle_environment_change(clock.now(), first);
     }
     let (reloads, requests) = mpsc::channel(REQUESTS_MAX);
-    let (internal_sender, internal_commands) = mpsc::unbounded_channel();
     let mut shared = NodeState::new(
         clock.clone(),
         core,
@@ -284,7 +288,7 @@ pub(crate) fn assemble(config: &NodeConfig, resources: BoundSockets) -> (Node, D
         });
     let mut background = JoinSet::new();
     #[cfg(feature = "messaging")]
-    background.spawn(MessagingState::of(&shared).run(Arc::clone(&shared), pool_tasks));
+    background.spawn(Arc::clone(&shared.messaging).run_timers());
     if let Some((source, current)) = token {
         let signal = Arc::clone(&shared.reload_signal);
         let node = Arc::clone(&shared);

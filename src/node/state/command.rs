@@ -33,11 +33,12 @@ pub(crate) enum DriverCommand {
 /// still work while the node leaves after its last handle was dropped.
 pub(crate) enum InternalCommand {
     PollBarrier(BarrierPoll),
+    /// Open a message connection to this member, which may be the node itself.
     #[cfg_attr(
         not(feature = "messaging"),
-        expect(dead_code, reason = "only the messaging layer needs it, to dial")
+        expect(dead_code, reason = "only the messaging layer sends it")
     )]
-    Run(MembershipCommand),
+    DialMessages(MemberId),
 }
 
 /// Asks a member whether an update has reached it.

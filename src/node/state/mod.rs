@@ -5,6 +5,5 @@ pub(crate) mod barrier;
 pub(crate) mod command;
 pub(crate) mod connections;
 pub(crate) mod incidents;
-pub(crate) mod message_layer;
 pub(crate) mod quorum;
 pub(crate) mod shared;

@@ -18,7 +18,6 @@ use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::{sleep, timeout};
 
 use super::cluster::{self, TEST_TIMEOUT, issue, wait_until};
-use crate::messaging::MessagingState;
 use crate::messaging::connection::MessageIo;
 use crate::transport::handshake::BoxedStream;
 use crate::{AdminHandle, MessagingConfig, Node, NodeBuilder, Request};
@@ -264,7 +263,7 @@ async fn wait_for_arrival(honest: &Node, expected: VictimUsage) -> VictimUsage {
 /// limits.
 async fn open_connections(attacker: &Node) -> Vec<(BoxedStream, SessionSettings)> {
     let (sender, mut authenticated) = mpsc::unbounded_channel();
-    let messaging = MessagingState::of(&attacker.shared);
+    let messaging = &attacker.shared.messaging;
     messaging.raw_connections.set(sender).unwrap();
     let mut connections = Vec::new();
     let opened = timeout(TEST_TIMEOUT, async {

@@ -1,0 +1,456 @@
+//! These tests play the driver's part for node `b`. Its channels are real, but their tasks never
+//! run, so only the pool can close them.
+
+use std::sync::mpsc;
+
+use bytes::Bytes;
+use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
+use tokio::task::yield_now;
+use tokio::time::sleep;
+
+use super::peer::{REPLACE_DELAY, RETRY_DELAY, WAITERS_MAX};
+use super::*;
+use crate::messaging::MessagingConfig;
+use crate::messaging::connection::{
+    self, ChannelClosed, IncomingCall, IncomingHandler, MessageIo, OfferedStream,
+};
+use crate::runtime::system::SystemRuntime;
+use phalanx_gossip::wire::hello::ConnectionSide;
+use phalanx_protocol::membership::hedge_at;
+
+const MINUTE: Duration = Duration::from_secs(60);
+/// The node's certificate before and after a renewal.
+const FIRST: [u8; 32] = [0; 32];
+const RENEWED: [u8; 32] = [1; 32];
+
+/// A pool with running timers, and the member that it talks to.
+struct Fixture {
+    pool: Arc<Pool>,
+    peer: MemberId,
+    dials: mpsc::Receiver<MemberId>,
+}
+
+impl Fixture {
+    fn new(peer: &str) -> Self {
+        let (sender, dials) = mpsc::channel();
+        let dialer = Arc::new(move |to| sender.send(to).unwrap());
+        let clock = NodeClock::start(Arc::new(SystemRuntime::default()));
+        let pool = Arc::new(Pool::new("b".parse().unwrap(), Some(FIRST), clock, dialer));
+        let timers = Arc::clone(&pool);
+        tokio::spawn(async move { timers.run_timers().await });
+        let peer = peer.parse().unwrap();
+        Self { pool, peer, dials }
+    }
+
+    fn call(&self, timeout: Duration) -> Caller<'_> {
+        let deadline = self.pool.clock.now() + timeout;
+        let mut future = self.pool.channel(&self.peer, deadline, None).boxed();
+        match future.as_mut().now_or_never() {
+            Some(result) => Caller(std::future::ready(result).boxed()),
+            None => Caller(future),
+        }
+    }
+
+    /// Returns how many dials the pool has requested since the last call.
+    fn take_dials(&self) -> usize {
+        self.dials
+            .try_iter()
+            .inspect(|to| assert_eq!(*to, self.peer))
+            .count()
+    }
+
+    #[track_caller]
+    fn start_dial(&self, number: u64) {
+        assert_eq!(self.take_dials(), 1, "the pool should ask for one dial");
+        self.pool
+            .handle_dial_started(&self.peer, Ok(LinkId::dialed(number)));
+    }
+
+    fn fail_dial(&self, number: u64, code: RefusalCode) {
+        self.pool.handle_dial_failed(LinkId::dialed(number), code);
+    }
+
+    fn open(&self, link: LinkId, certificate: [u8; 32]) -> Opened<'_> {
+        self.add(Some(link), Some(certificate))
+    }
+
+    fn add(&self, link: Option<LinkId>, certificate: Option<[u8; 32]>) -> Opened<'_> {
+        let io = MessageIo {
+            io: Box::new(tokio::io::duplex(1).0),
+            buffered: Vec::new(),
+            preamble: Vec::new(),
+            side: ConnectionSide::Dialer,
+            quic: None,
+        };
+        let options = (&MessagingConfig::default()).into();
+        let runtime = Arc::clone(&self.pool.clock.runtime);
+        let (channel, task) = connection::open(io, options, Arc::new(NoHandlers), runtime);
+        Opened {
+            channel: channel.clone(),
+            _guard: self.pool.add(self.peer.clone(), link, certificate, channel),
+            _task: task.boxed(),
+        }
+    }
+
+    fn next_timeout(&self) -> Option<Duration> {
+        let at = self.pool.state.lock().next_timeout()?;
+        Some(self.pool.clock.until(at))
+    }
+
+    /// Checks that the next timer is due after `delay`, and lets it fire.
+    async fn fire_timer(&self, delay: Duration) {
+        assert_eq!(self.next_timeout(), Some(delay));
+        sleep(delay).await;
+        yield_now().await;
+    }
+
+    fn is_empty(&self) -> bool {
+        let state = self.pool.state.lock();
+        state.peers.is_empty() && state.dials.is_empty()
+    }
+
+    /// Returns a caller that is waiting for dial 1, which has been hedged by dials 2 to `last`.
+    async fn hedge(&self, last: u64) -> Caller<'_> {
+        let clock = &self.pool.clock;
+        let start = clock.now();
+        let caller = self.call(MINUTE);
+        self.start_dial(1);
+        for number in 2..=last {
+            self.fire_timer(clock.until(hedge_at(clock.now(), start)))
+                .await;
+            self.start_dial(number);
+        }
+        caller
+    }
+
+    /// Returns a stalled connection, an idle one and a caller that is waiting for dial 3.
+    fn stall(&self) -> (Opened<'_>, Opened<'_>, Caller<'_>) {
+        let stalled = self.open(LinkId::dialed(1), FIRST);
+        let idle = self.open(LinkId::accepted(2), FIRST);
+        self.pool.set_stalled(&self.peer, LinkId::dialed(1), true);
+        self.start_dial(3);
+        let mut caller = self.call(MINUTE);
+        assert!(caller.is_waiting());
+        assert_eq!(self.take_dials(), 0);
+        (stalled, idle, caller)
+    }
+}
+
+struct Caller<'a>(BoxFuture<'a, Result<MessageChannel, MessageError>>);
+
+impl Caller<'_> {
+    fn is_waiting(&mut self) -> bool {
+        self.0.as_mut().now_or_never().is_none()
+    }
+
+    fn gets(self, opened: &Opened<'_>) -> bool {
+        matches!(self.0.now_or_never(), Some(Ok(channel)) if channel.is_same(&opened.channel))
+    }
+
+    fn error(self) -> Option<MessageError> {
+        self.0.now_or_never()?.err()
+    }
+}
+
+struct Opened<'a> {
+    channel: MessageChannel,
+    _guard: ConnectionGuard<'a>,
+    _task: BoxFuture<'static, ChannelClosed>,
+}
+
+impl Opened<'_> {
+    fn is_shutting_down(&self) -> bool {
+        // A flush would complete immediately if the connection had been closed abruptly.
+        !self.channel.is_open() && self.channel.flush().now_or_never().is_none()
+    }
+}
+
+struct NoHandlers;
+
+impl IncomingHandler for NoHandlers {
+    fn call(&self, _: IncomingCall) {}
+    fn stream(&self, _: OfferedStream) {}
+}
+
+fn stopped(reason: &str) -> MessageError {
+    MessageError::node_stopped(DeliveryStatus::NotSent, reason.to_owned())
+}
+
+#[tokio::test(start_paused = true)]
+async fn concurrent_callers_share_one_pooled_connection() {
+    let test = Fixture::new("c");
+    let (first, second) = (test.call(MINUTE), test.call(MINUTE));
+    test.start_dial(1);
+    let opened = test.open(LinkId::dialed(1), FIRST);
+    assert!(first.gets(&opened));
+    assert!(second.gets(&opened));
+    assert!(test.call(MINUTE).gets(&opened));
+    assert_eq!((test.take_dials(), test.next_timeout()), (0, None));
+    drop(opened);
+    assert!(test.is_empty());
+}
+
+/// Each row pairs a dial failure with the error that the caller sees, or with `None` if the dial is
+/// retried.
+#[tokio::test(start_paused = true)]
+async fn only_transient_dial_failures_are_retried() {
+    use RefusalCode::{Busy, JoinFirst, UnknownIssuer, Unreachable};
+    for (cause, expected) in [
+        (Err(ConnectError::NotRunning), None),
+        (Err(ConnectError::TooMany), None),
+        (
+            Err(ConnectError::NotAMember),
+            Some(MessageError::NotAMember),
+        ),
+        (Ok(JoinFirst), None),
+        (Ok(Busy), None),
+        (
+            Ok(Unreachable),
+            Some(MessageError::unreachable(Unreachable)),
+        ),
+        (
+            Ok(UnknownIssuer),
+            Some(MessageError::refused(UnknownIssuer)),
+        ),
+    ] {
+        let test = Fixture::new("c");
+        let mut caller = test.call(MINUTE);
+        assert_eq!(test.take_dials(), 1);
+        let started = cause.map(|_| LinkId::dialed(1));
+        test.pool.handle_dial_started(&test.peer, started);
+        if let Ok(code) = cause {
+            test.fail_dial(1, code);
+        }
+        assert_eq!(test.take_dials(), 0);
+        if expected.is_some() {
+            assert_eq!(caller.error(), expected);
+            assert!(test.is_empty(), "{cause:?} should leave nothing behind");
+        } else {
+            assert!(caller.is_waiting(), "{cause:?} should be retried");
+            test.fire_timer(RETRY_DELAY).await;
+            assert_eq!(test.take_dials(), 1);
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn hedged_dial_serves_waiting_callers() {
+    let test = Fixture::new("c");
+    let caller = test.hedge(3).await;
+    let opened = test.open(LinkId::dialed(2), FIRST);
+    assert!(caller.gets(&opened));
+    assert_eq!(test.next_timeout(), None);
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_first_dial_fails_waiting_callers() {
+    let test = Fixture::new("c");
+    let mut caller = test.hedge(3).await;
+    let code = RefusalCode::Unreachable;
+    test.fail_dial(2, code);
+    test.pool
+        .handle_dial_started(&test.peer, Err(ConnectError::TooMany));
+    assert!(caller.is_waiting());
+    test.fail_dial(1, code);
+    assert_eq!(caller.error(), Some(MessageError::unreachable(code)));
+    test.fail_dial(3, code);
+    assert!(test.is_empty());
+}
+
+#[tokio::test(start_paused = true)]
+async fn join_first_on_hedged_dial_starts_another() {
+    let test = Fixture::new("c");
+    let _caller = test.hedge(3).await;
+    test.fail_dial(3, RefusalCode::JoinFirst);
+    test.fire_timer(RETRY_DELAY).await;
+    assert_eq!(test.take_dials(), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn hedged_dials_are_limited() {
+    let test = Fixture::new("c");
+    let _caller = test.hedge(4).await;
+    sleep(MINUTE).await;
+    assert_eq!(test.take_dials(), 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn dial_without_callers_is_not_hedged() {
+    let test = Fixture::new("c");
+    drop(test.hedge(3).await);
+    assert_eq!(test.next_timeout(), None);
+}
+
+#[tokio::test(start_paused = true)]
+async fn new_connection_replaces_stalled_and_idle_ones() {
+    let test = Fixture::new("c");
+    let (stalled, idle, caller) = test.stall();
+    let new = test.open(LinkId::dialed(3), FIRST);
+    assert!(stalled.is_shutting_down());
+    assert!(idle.is_shutting_down());
+    assert!(caller.gets(&new));
+}
+
+#[tokio::test(start_paused = true)]
+async fn resumed_connection_serves_callers_and_stays() {
+    let test = Fixture::new("c");
+    let (resumed, idle, caller) = test.stall();
+    test.pool.set_stalled(&test.peer, LinkId::dialed(1), false);
+    assert!(caller.gets(&resumed));
+    let _new = test.open(LinkId::dialed(3), FIRST);
+    assert!(resumed.channel.is_open());
+    assert!(idle.channel.is_open());
+}
+
+#[tokio::test(start_paused = true)]
+async fn callers_outwait_failed_dial_during_stall() {
+    let test = Fixture::new("c");
+    let (_stalled, _idle, mut caller) = test.stall();
+    test.fail_dial(3, RefusalCode::Unreachable);
+    assert!(caller.is_waiting());
+    assert_eq!(test.next_timeout(), Some(RETRY_DELAY));
+}
+
+#[tokio::test(start_paused = true)]
+async fn caller_near_deadline_gets_dial_error_without_retry() {
+    let test = Fixture::new("c");
+    let (short, mut long) = (test.call(RETRY_DELAY), test.call(2 * RETRY_DELAY));
+    test.pool
+        .handle_dial_started(&test.peer, Err(ConnectError::TooMany));
+    assert_eq!(
+        short.error(),
+        Some(MessageError::refused(RefusalCode::Busy))
+    );
+    assert!(long.is_waiting());
+}
+
+#[tokio::test(start_paused = true)]
+async fn caller_waiting_for_connection_times_out_at_deadline() {
+    let test = Fixture::new("c");
+    let mut long = test.call(MINUTE);
+    // Let the timer go to sleep, so that the next caller has to bring it forward.
+    yield_now().await;
+    let short = test.call(MINUTE / 2);
+    test.fire_timer(MINUTE / 2).await;
+    let timed_out = MessageError::timed_out(DeliveryStatus::NotSent);
+    assert_eq!(short.error(), Some(timed_out));
+    assert!(long.is_waiting());
+    drop(long);
+    assert_eq!((test.pool.stats().waiting, test.next_timeout()), (0, None));
+}
+
+#[tokio::test(start_paused = true)]
+async fn connection_pool_refuses_callers_above_queue_limit() {
+    let test = Fixture::new("c");
+    let _callers: Vec<_> = (0..WAITERS_MAX).map(|_| test.call(MINUTE)).collect();
+    let busy = MessageError::refused(RefusalCode::Busy);
+    assert_eq!(test.call(MINUTE).error(), Some(busy));
+    assert_eq!(test.pool.stats().waiting, WAITERS_MAX);
+    assert_eq!(test.take_dials(), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn pool_prefers_connection_dialed_by_lower_id() {
+    for peer in ["a", "c"] {
+        let test = Fixture::new(peer);
+        let dialed = [7, 8].map(|number| test.open(LinkId::dialed(number), FIRST));
+        let accepted = [7, 8].map(|number| test.open(LinkId::accepted(number), FIRST));
+        let [best, next] = if peer < "b" { &accepted } else { &dialed };
+        assert!(test.call(MINUTE).gets(best));
+        best.channel.shutdown();
+        assert!(test.call(MINUTE).gets(next));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn connection_with_old_certificate_serves_until_replaced() {
+    let test = Fixture::new("c");
+    let old = test.open(LinkId::accepted(1), FIRST);
+    test.pool.set_certificate(FIRST);
+    assert_eq!(test.take_dials(), 0);
+    test.pool.set_certificate(RENEWED);
+    for number in 2..5 {
+        test.start_dial(number);
+        assert_eq!(test.next_timeout(), None);
+        test.fail_dial(number, RefusalCode::Unreachable);
+        assert!(test.call(MINUTE).gets(&old));
+        test.fire_timer(REPLACE_DELAY).await;
+    }
+    test.start_dial(5);
+    let new = test.open(LinkId::dialed(5), RENEWED);
+    assert!(old.is_shutting_down());
+    assert!(test.call(MINUTE).gets(&new));
+    assert_eq!(test.next_timeout(), None);
+}
+
+/// Both sides dial before the renewal, but the handshakes complete after it.
+#[tokio::test(start_paused = true)]
+async fn connection_opened_across_certificate_renewal_is_replaced() {
+    for (first, late) in [
+        (LinkId::dialed(1), LinkId::accepted(3)),
+        (LinkId::accepted(1), LinkId::dialed(3)),
+    ] {
+        let test = Fixture::new("c");
+        test.pool.set_certificate(RENEWED);
+        let first = test.open(first, FIRST);
+        assert!(first.channel.is_open());
+        test.start_dial(2);
+        let renewed = test.open(LinkId::dialed(2), RENEWED);
+        let late = test.open(late, FIRST);
+        assert!(first.is_shutting_down());
+        assert!(late.is_shutting_down());
+        assert!(renewed.channel.is_open());
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn closing_one_loopback_connection_keeps_other() {
+    let test = Fixture::new("b");
+    let caller = test.call(MINUTE);
+    assert_eq!(test.take_dials(), 1);
+    let (first, second) = (test.add(None, None), test.add(None, None));
+    assert!(caller.gets(&first));
+    test.pool.set_certificate(RENEWED);
+    drop(second);
+    assert!(test.call(MINUTE).gets(&first));
+    drop(first);
+    assert!(test.is_empty());
+}
+
+#[tokio::test(start_paused = true)]
+async fn shutdown_refuses_callers_and_new_connections() {
+    let test = Fixture::new("c");
+    let (stalled, idle, caller) = test.stall();
+    let mut shutdown = test.pool.shutdown(&[], Instant::now()).boxed();
+    assert!(shutdown.as_mut().now_or_never().is_none());
+    assert_eq!(caller.error(), Some(stopped("")));
+    assert_eq!(test.call(MINUTE).error(), Some(stopped("")));
+    assert!(stalled.is_shutting_down());
+    assert!(idle.is_shutting_down());
+    drop((stalled, idle));
+    assert!(shutdown.now_or_never().is_some());
+
+    let late = test.open(LinkId::dialed(3), FIRST);
+    let sent = late.channel.send("subject", Bytes::new(), MINUTE);
+    let closed = MessageError::closed(RefusalCode::Leaving, DeliveryStatus::NotSent);
+    assert_eq!(sent.now_or_never(), Some(Err(closed)));
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_unsent_calls_retry_up_to_limit() {
+    let pool = Fixture::new("c").pool;
+    let closed = |delivery| MessageError::closed(RefusalCode::ConnectionClosed, delivery);
+    let unknown = || closed(DeliveryStatus::Unknown);
+    let unsent = || closed(DeliveryStatus::NotSent);
+    let mut retries = 0;
+    assert_eq!(pool.check_retry(unknown(), &mut retries), Err(unknown()));
+    for _ in 0..RETRIES_MAX {
+        assert_eq!(pool.check_retry(unsent(), &mut retries), Ok(()));
+    }
+    assert_eq!(pool.check_retry(unsent(), &mut retries), Err(unsent()));
+    pool.set_stop_reason("refused".to_owned());
+    pool.close_all(RefusalCode::MemberIdInUse);
+    pool.set_stop_reason("aborted".to_owned());
+    assert_eq!(pool.check_retry(unsent(), &mut 0), Err(stopped("refused")));
+}
