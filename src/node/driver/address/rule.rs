@@ -191,6 +191,48 @@ impl Facts {
     }
 }
 
+// Which slow lookups could still change the choice.
+impl Facts {
+    /// Returns the addresses to dial in order to find out whether they are forwarded to this node.
+    pub(super) fn forwards_to_test(&self) -> Vec<IpAddr> {
+        let current = self.current_forward().map(|it| it.ip);
+        let current_works = current.is_some() && self.has_datagrams;
+        if current_works || self.local_answer_count() > 0 {
+            return Vec::new();
+        }
+        let answer = self.usable_answers().next();
+        let mut ips: Vec<_> = current.into_iter().chain(answer).collect();
+        ips.dedup();
+        ips
+    }
+
+    /// Returns whether the choice depends on where the contact points are.
+    pub(super) fn needs_contacts(&self) -> bool {
+        let choice = choose(self);
+        if choice.ip.is_loopback() {
+            // A remote contact point would rule out loopback, unless it was configured.
+            return choice.rule != Rule::Literal;
+        }
+        let depends_on_route = match choice.rule {
+            Rule::Literal | Rule::Kept | Rule::Guess => false,
+            Rule::Name => self.local_answer_count() > 1,
+            Rule::Route | Rule::Nothing => true,
+        };
+        depends_on_route && self.routes.is_empty() && self.bound.is_unspecified()
+    }
+
+    /// Returns whether the host's default address is the only candidate left.
+    pub(super) fn needs_default_ip(&self) -> bool {
+        choose(self).rule == Rule::Nothing && self.bound.is_unspecified()
+    }
+
+    fn local_answer_count(&self) -> usize {
+        self.usable_answers()
+            .filter(|ip| self.local.contains(ip))
+            .count()
+    }
+}
+
 impl Facts {
     /// Returns whether the node is bound to a specific address that the host no longer has.
     pub(super) fn has_lost_bound(&self) -> bool {
@@ -206,13 +248,13 @@ impl Facts {
         is_empty || self.usable_answers().next().is_some()
     }
 
-    pub(super) fn usable_answers(&self) -> impl Iterator<Item = IpAddr> {
+    fn usable_answers(&self) -> impl Iterator<Item = IpAddr> {
         let answers = self.answers.iter().flatten().copied();
         answers.filter(|ip| self.is_usable(*ip))
     }
 
     /// Returns the current choice if it is a non-local address that came from the name.
-    pub(super) fn current_forward(&self) -> Option<Choice> {
+    fn current_forward(&self) -> Option<Choice> {
         let is_forward = |it: &Choice| match it.rule {
             Rule::Guess => true,
             Rule::Kept | Rule::Name => it.status == Forwarded,
