@@ -77,12 +77,8 @@ impl Diagnosis {
     /// counting members, since its view may be wrong.
     #[must_use]
     pub fn summary(&self) -> String {
-        let Self {
-            alive,
-            expected,
-            problems,
-        } = self;
-        let summary = match problems.first().map(|problem| problem.code) {
+        let (alive, expected) = (self.alive, self.expected);
+        let summary = match self.problems.first().map(|problem| problem.code) {
             Some(ProblemCode::CertificateRevoked) => "this node's certificate is revoked",
             Some(ProblemCode::CertificateExpired) => "this node's certificate has expired",
             Some(ProblemCode::AddressUnusable) => "this node has no usable address",
@@ -90,7 +86,7 @@ impl Diagnosis {
             Some(ProblemCode::CutOff) => "this node may be cut off",
             Some(ProblemCode::NotReady) => "this node is not ready",
             Some(ProblemCode::NoQuorum) => "this node has no quorum",
-            _ if *expected <= 1 => "this node is alone in its cluster",
+            _ if expected <= 1 => "this node is alone in its cluster",
             _ if alive < expected => return format!("{alive} of {expected} members are alive"),
             _ => return format!("all {expected} members are alive"),
         };

@@ -7,7 +7,7 @@ use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
 use futures_core::Stream;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use tokio::task::JoinSet;
 
 use super::connection::CallKind;
@@ -109,11 +109,10 @@ struct BacklogGuard {
 
 impl BroadcastBacklog {
     fn reserve(self: &Arc<Self>, to: Recipient, len: usize) -> Result<BacklogGuard, MessageError> {
-        let mut recipients = self.lock();
+        let mut recipients = self.0.lock();
         let (messages, bytes) = recipients.entry(to.clone()).or_default();
         if *messages == BACKLOG_MESSAGES_MAX || (*messages > 0 && *bytes + len > BACKLOG_LEN_MAX) {
-            let code = RefusalCode::Busy;
-            return Err(MessageError::refused(code));
+            return Err(MessageError::refused(RefusalCode::Busy));
         }
         *messages += 1;
         *bytes += len;
@@ -123,15 +122,11 @@ impl BroadcastBacklog {
             len,
         })
     }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<Recipient, (usize, usize)>> {
-        self.0.lock()
-    }
 }
 
 impl Drop for BacklogGuard {
     fn drop(&mut self) {
-        let mut recipients = self.backlog.lock();
+        let mut recipients = self.backlog.0.lock();
         if let Some((messages, bytes)) = recipients.get_mut(&self.to) {
             *messages -= 1;
             *bytes -= self.len;

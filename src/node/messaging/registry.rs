@@ -6,7 +6,7 @@ use std::pin::Pin;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 
-use parking_lot::{RwLock, RwLockReadGuard, RwLockWriteGuard};
+use parking_lot::RwLock;
 use tokio::sync::watch;
 
 use super::config::MessagingConfig;
@@ -134,7 +134,7 @@ impl HandlerRegistry {
     ) -> HandlerGuard {
         let id = self.next_id.fetch_add(1, Ordering::Relaxed);
         let entry = (id, registered);
-        let previous = self.write()[kind as usize].insert(subject.to_owned(), entry);
+        let previous = self.tables.write()[kind as usize].insert(subject.to_owned(), entry);
         if let Some((_, previous)) = previous {
             previous.close();
         }
@@ -182,7 +182,7 @@ impl HandlerRegistry {
 
     /// Returns the number of registered message and stream handlers.
     pub(super) fn len(&self) -> usize {
-        self.read().iter().map(BTreeMap::len).sum()
+        self.tables.read().iter().map(BTreeMap::len).sum()
     }
 
     pub(super) fn one_way_failures(&self) -> u64 {
@@ -192,20 +192,20 @@ impl HandlerRegistry {
     /// Unregisters all handlers and cancels their work when the node stops.
     pub(super) fn stop(&self) {
         self.stop.send_replace(true);
-        let tables = std::mem::take(&mut *self.write());
+        let tables = std::mem::take(&mut *self.tables.write());
         for (_, registered) in tables.into_iter().flat_map(BTreeMap::into_values) {
             registered.close();
         }
     }
 
     fn find(&self, kind: HandlerKind, subject: &str) -> Option<RegisteredHandler> {
-        let tables = self.read();
+        let tables = self.tables.read();
         let (_, registered) = tables[kind as usize].get(subject)?;
         Some(registered.clone())
     }
 
     fn remove(&self, kind: HandlerKind, subject: &str, id: u64) {
-        let mut tables = self.write();
+        let mut tables = self.tables.write();
         let table = &mut tables[kind as usize];
         if table
             .get(subject)
@@ -215,14 +215,6 @@ impl HandlerRegistry {
             drop(tables);
             previous.expect("the entry was found above").1.close();
         }
-    }
-
-    fn read(&self) -> RwLockReadGuard<'_, [HandlerTable; 2]> {
-        self.tables.read()
-    }
-
-    fn write(&self) -> RwLockWriteGuard<'_, [HandlerTable; 2]> {
-        self.tables.write()
     }
 }
 

@@ -43,15 +43,6 @@ struct CallSlot {
     is_finished: bool,
 }
 
-/// When to return a call's credit to the peer.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Credit {
-    Release,
-    /// Keep the credit until slow work is done, which limits how much of that work the peer can
-    /// start.
-    Hold,
-}
-
 impl IncomingCall {
     pub(super) fn new(shared: Arc<SharedSession>, received: CallReceived) -> Self {
         let deadline = shared.instant(received.deadline);
@@ -165,36 +156,31 @@ impl IncomingCall {
     /// payload can't be decompressed, which closes the connection.
     #[must_use]
     pub fn begin(self) -> Option<(Bytes, Responder)> {
-        let (message, responder) = self.open(Credit::Release)?;
+        let (message, responder) = self.open(false)?;
         responder.with_payload(message.decode())
     }
 
     /// Like [`IncomingCall::begin`], but decompresses large payloads on another thread.
     pub async fn begin_long(self) -> Option<(Bytes, Responder)> {
-        // Hold the credit until decompression finishes. Otherwise the peer could start any number
-        // of slow decompressions with just a few bytes.
-        let is_long = self.is_long();
-        let credit = if is_long {
-            Credit::Hold
-        } else {
-            Credit::Release
-        };
-        let (message, responder) = self.open(credit)?;
+        // Hold the credit until slow decompression finishes. Otherwise the peer could start any
+        // number of decompressions with just a few bytes.
+        let hold_credit = self.is_long();
+        let (message, responder) = self.open(hold_credit)?;
         let CallSlot { shared, id, .. } = &responder.slot;
         let decompressed = shared.decompress(message).await;
-        if is_long {
+        if hold_credit {
             shared.with(|state, now| state.session.release(now, *id));
         }
         responder.with_payload(decompressed)
     }
 
-    fn open(mut self, credit: Credit) -> Option<(EncodedPayload, Responder)> {
+    fn open(mut self, hold_credit: bool) -> Option<(EncodedPayload, Responder)> {
         if !self.accept() {
             return None;
         }
         let id = self.slot.id;
         let parked = self.slot.shared.with(|state, now| {
-            if credit == Credit::Release {
+            if !hold_credit {
                 state.session.release(now, id);
             }
             state.parked.remove(&id)

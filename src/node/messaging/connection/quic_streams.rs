@@ -75,12 +75,12 @@ pub(super) async fn run(
             Ok((send, recv)) = connection.open_bi(), if !opening.is_empty() => {
                 let (id, frames) = opening.pop_front().expect("`opening` is not empty");
                 let stream = QuicByteStream::new(id, connection, send, recv, &sink);
-                tasks.spawn(stream.run(frames, OpenedBy::Us));
+                tasks.spawn(stream.run(frames, side));
             }
             Ok((send, recv)) = connection.accept_bi(), if !arriving.is_empty() => {
                 let (id, frames) = arriving.pop_front().expect("`arriving` is not empty");
                 let stream = QuicByteStream::new(id, connection, send, recv, &sink);
-                tasks.spawn(stream.run(frames, OpenedBy::Peer));
+                tasks.spawn(stream.run(frames, side));
             }
             else => std::future::pending().await,
         }
@@ -90,13 +90,6 @@ pub(super) async fn run(
 /// Returns whether `side` opened the stream `id`. The dialer uses even numbers.
 const fn is_opener(side: ConnectionSide, id: u64) -> bool {
     matches!(side, ConnectionSide::Dialer) == id.is_multiple_of(2)
-}
-
-/// Which side opened a stream, and therefore has to write its first byte.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum OpenedBy {
-    Us,
-    Peer,
 }
 
 struct QuicByteStream {
@@ -150,10 +143,10 @@ impl QuicByteStream {
     async fn run(
         mut self,
         mut frames: mpsc::UnboundedReceiver<SessionFrame>,
-        opened_by: OpenedBy,
+        side: ConnectionSide,
     ) -> StreamId {
         let mut has_received = false;
-        if opened_by == OpenedBy::Us {
+        if is_opener(side, self.id.number()) {
             // The peer doesn't learn about a QUIC stream until its first byte is sent.
             let _ = self.send.write_all(&[0]).await;
         } else {
