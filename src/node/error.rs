@@ -89,8 +89,8 @@ impl ConfigField {
         }
     }
 
-    pub(super) fn invalid(self) -> impl FnOnce(ConfigFieldError) -> StartError {
-        move |source| StartError::Invalid {
+    pub(super) fn invalid(self, source: ConfigFieldError) -> StartError {
+        StartError::Invalid {
             field: self,
             source: Box::new(source),
         }
@@ -454,14 +454,6 @@ phalanx_common::debug_as_text! {
     NodeStopped;
     ReloadError, remedy;
     CertCheckError, remedy;
-}
-
-pub(crate) fn not_zero(is_nonzero: bool) -> Result<(), ConfigFieldError> {
-    if is_nonzero {
-        Ok(())
-    } else {
-        Err(ConfigFieldError::Zero)
-    }
 }
 
 #[cfg(test)]

@@ -4,7 +4,7 @@ use std::num::{NonZeroU32, NonZeroUsize};
 use std::time::Duration;
 
 use super::handler_queue::HandlerLimits;
-use crate::error::{ConfigField, ConfigFieldError, StartError, not_zero};
+use crate::error::{ConfigField, ConfigFieldError, StartError};
 use phalanx_messages::{Compression, SessionOptions};
 
 /// The upper limit for the configurable message size: 512 MiB.
@@ -98,33 +98,27 @@ impl Default for MessagingConfig {
 
 impl MessagingConfig {
     pub(crate) fn validate(&self) -> Result<(), StartError> {
-        let Self {
-            message_len_max,
-            heartbeat_interval,
-            heartbeat_timeout,
-            request_timeout,
-            idle_timeout,
-            ..
-        } = *self;
-        not_zero(message_len_max != 0).map_err(ConfigField::MessageLenMax.invalid())?;
-        if message_len_max > MESSAGE_LEN_MAX {
+        let (field, error) = if self.message_len_max == 0 {
+            (ConfigField::MessageLenMax, ConfigFieldError::Zero)
+        } else if self.message_len_max > MESSAGE_LEN_MAX {
             let too_large = ConfigFieldError::TooLarge {
-                value: message_len_max,
+                value: self.message_len_max,
                 max: MESSAGE_LEN_MAX,
             };
-            return Err(ConfigField::MessageLenMax.invalid()(too_large));
-        }
-        not_zero(!heartbeat_interval.is_zero())
-            .map_err(ConfigField::HeartbeatInterval.invalid())?;
-        not_zero(!request_timeout.is_zero()).map_err(ConfigField::RequestTimeout.invalid())?;
-        not_zero(!idle_timeout.is_zero()).map_err(ConfigField::IdleTimeout.invalid())?;
-        if heartbeat_timeout > heartbeat_interval {
-            Ok(())
+            (ConfigField::MessageLenMax, too_large)
+        } else if self.heartbeat_interval.is_zero() {
+            (ConfigField::HeartbeatInterval, ConfigFieldError::Zero)
+        } else if self.request_timeout.is_zero() {
+            (ConfigField::RequestTimeout, ConfigFieldError::Zero)
+        } else if self.idle_timeout.is_zero() {
+            (ConfigField::IdleTimeout, ConfigFieldError::Zero)
+        } else if self.heartbeat_timeout <= self.heartbeat_interval {
+            let too_short = ConfigFieldError::HeartbeatTimeoutTooShort;
+            (ConfigField::HeartbeatTimeout, too_short)
         } else {
-            Err(ConfigField::HeartbeatTimeout.invalid()(
-                ConfigFieldError::HeartbeatTimeoutTooShort,
-            ))
-        }
+            return Ok(());
+        };
+        Err(field.invalid(error))
     }
 
     pub(super) fn limits(&self) -> HandlerLimits {

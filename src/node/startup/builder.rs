@@ -490,7 +490,7 @@ impl NodeBuilder {
     }
 
     fn record_error(&mut self, field: ConfigField, source: ConfigFieldError) {
-        self.error.get_or_insert_with(|| field.invalid()(source));
+        self.error.get_or_insert_with(|| field.invalid(source));
     }
 }
 
