@@ -255,7 +255,7 @@ impl CertReloader {
                 .expect("only TLS nodes have certificate files");
             replace(rotation);
             match rotation.offered() {
-                None => log_presented(rotation.current(), Presented::Unchanged),
+                None => log_presented(rotation.current(), false),
                 Some(_) => {
                     let (anchors, previous) = anchor_counts(rotation.current());
                     tracing::info!(anchors, previous, "now trusting the new certificates");
@@ -351,15 +351,7 @@ fn load_files(
     })
 }
 
-/// Whether the presented certificate has changed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Presented {
-    Unchanged,
-    Renewed,
-}
-
-pub(crate) fn log_presented(tls: &TlsContext, presented: Presented) {
-    let is_renewed = presented == Presented::Renewed;
+pub(crate) fn log_presented(tls: &TlsContext, is_renewed: bool) {
     let subject = tls.subject();
     let until = UtcDateTime(tls.not_after());
     let (anchors, previous) = anchor_counts(tls);

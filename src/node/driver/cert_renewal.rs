@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 use super::Driver;
-use crate::driver::cert_reload::{Presented, log_presented};
+use crate::driver::cert_reload::log_presented;
 use crate::error::ReloadError;
 use crate::state::command::{ReloadOutcome, ReloadReplySender};
 use crate::transport::TransportSecurity;
@@ -90,7 +90,7 @@ impl Driver {
                 .and_then(|rotation| rotation.present(&leaf).then(|| rotation.current().clone()))
         };
         if let Some(tls) = presented {
-            log_presented(&tls, Presented::Renewed);
+            log_presented(&tls, true);
             self.dial_config
                 .security
                 .send_replace(TransportSecurity::Tls(tls));
