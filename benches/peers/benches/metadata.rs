@@ -146,7 +146,9 @@ async fn traffic(work: impl Future<Output = ()>) -> Result<f64, BoxError> {
 
 fn loopback_bytes() -> Result<u64, BoxError> {
     let table = std::fs::read_to_string("/proc/net/dev")?;
-    let (_, counters) = table.split_once(" lo:").ok_or("there is no loopback")?;
+    let (_, counters) = table
+        .split_once(" lo:")
+        .ok_or("no loopback interface found")?;
     let bytes = counters.split_whitespace().next().ok_or("no counter")?;
     Ok(bytes.parse()?)
 }

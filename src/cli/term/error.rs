@@ -109,7 +109,7 @@ mod tests {
         let report = ErrorReport::from_error(&error);
         let text = report.render();
         let end = "sent no certificate\n  help: reissue the certificate to fix this";
-        assert!(text.ends_with(end), "{text}");
+        assert!(text.ends_with(end), "{text:?} should end with {end:?}");
         assert_eq!(report.to_string(), format!("{error:?}"));
     }
 }

@@ -87,7 +87,10 @@ mod tests {
     fn escaped_json_keeps_its_value() {
         let value = json!({ MALICIOUS: [MALICIOUS, "\\\u{9b}"] });
         let text = json(&serde_json::to_string_pretty(&value).unwrap());
-        assert!(!text.replace('\n', "").contains(is_control), "{text:?}");
+        assert!(
+            !text.replace('\n', "").contains(is_control),
+            "unescaped: {text:?}"
+        );
         assert_eq!(serde_json::from_str::<Value>(&text).unwrap(), value);
     }
 }

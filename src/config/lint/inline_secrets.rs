@@ -117,7 +117,10 @@ mod tests {
                 .unwrap_err()
                 .to_string();
             assert!(error.contains("file contents"), "{name}: {error}");
-            assert!(error.contains(instead), "{name}: {error}");
+            assert!(
+                error.contains(instead),
+                "{name}: expected {instead:?} in: {error}"
+            );
             let secret = &value[value.len() / 2..][..4];
             assert!(!error.contains(secret), "{name} leaked: {error}");
         }

@@ -162,7 +162,7 @@ mod tests {
         for key in keys() {
             let spec = key.spec;
             let is_valid = key.default.is_empty() || spec.kind.parse(key.default).is_ok();
-            assert!(is_valid, "{}", key.path);
+            assert!(is_valid, "the default for {} should be valid", key.path);
             assert!(spec.help.ends_with('.'), "{}", key.path);
         }
     }

@@ -361,8 +361,14 @@ mod tests {
             (&deep, 1, "too deep"),
         ] {
             let error = parse(text).unwrap_err();
-            assert!(error.message.contains(message), "{text:?}: {error:?}");
-            assert!(error.at.line >= line, "{text:?}: {error:?}");
+            assert!(
+                error.message.contains(message),
+                "{text:?}: expected {message:?} in {error:?}"
+            );
+            assert!(
+                error.at.line >= line,
+                "{text:?}: expected line {line} or later in {error:?}"
+            );
         }
     }
 

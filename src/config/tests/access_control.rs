@@ -327,7 +327,10 @@ fn bare_key_cannot_clear_value_on_reload() {
         let [problem] = &problems[..] else {
             panic!("{bare}: expected one problem, got {problems:?}");
         };
-        assert!(problem.to_string().contains(path), "{problem}");
+        assert!(
+            problem.to_string().contains(path),
+            "expected {path} in: {problem}"
+        );
         let removed = settings("zeebe.broker.cluster.nodeId: 0");
         assert!(
             running.validate_reload(&removed).is_empty(),

@@ -20,7 +20,7 @@ fn outcomes(path: &str, switch: Option<&str>) -> [Result<String, String>; 2] {
         let (Ok(text) | Err(text)) = &result;
         assert!(
             text.contains(name) && !text.contains(VALUE),
-            "{name}: {text}"
+            "{name} should be named without its value: {text}"
         );
         result
     })
@@ -31,7 +31,7 @@ fn outcomes(path: &str, switch: Option<&str>) -> [Result<String, String>; 2] {
 fn assert_suggests(text: &str, key: &str) {
     let mut spellings = [key.to_owned(), schema::variable(key)].into_iter();
     let is_suggested = spellings.any(|name| text.ends_with(&format!("did you mean {name}?")));
-    assert!(is_suggested, "{key}: {text}");
+    assert!(is_suggested, "{key} should be suggested: {text}");
 }
 
 #[test]
@@ -235,7 +235,7 @@ fn tls_switch_in_java_options_is_rejected() {
 fn tls_switch_of_other_role_is_rejected() {
     let own = "ZEEBE_GATEWAY_CLUSTER_SECURITY_ENABLED";
     let error = load_values(Role::Gateway, "", &[(SWITCH, "true")]).unwrap_err();
-    assert!(error.contains(own), "{error}");
+    assert!(error.contains(own), "expected {own} in: {error}");
     load_values(Role::Gateway, "", &[(SWITCH, "false")]).unwrap();
     load_values(Role::Gateway, "", &[(SWITCH, "true"), (own, "false")]).unwrap();
 }

@@ -267,7 +267,10 @@ mod tests {
             ("t0k3n@broker-0:26502", "before @ as a join token"),
         ] {
             let error = text.parse::<ContactPoint>().unwrap_err().to_string();
-            assert!(error.contains(expected), "{text:?}: {error}");
+            assert!(
+                error.contains(expected),
+                "expected {expected:?} for {text:?}: {error}"
+            );
         }
     }
 }

@@ -606,7 +606,7 @@ mod tests {
         for (step, expected) in rows {
             let error = step(valid()).config().unwrap_err();
             let StartError::Invalid { field, .. } = error else {
-                panic!("{error}");
+                panic!("unexpected error: {error}");
             };
             assert_eq!(field, expected);
         }

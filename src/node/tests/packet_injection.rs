@@ -163,7 +163,7 @@ impl<'a> TrafficInjector<'a> {
             proxies.iter().any(|proxy| !proxy.datagrams().is_empty())
                 && proxies.iter().any(|proxy| !proxy.streams().is_empty())
         };
-        wait_until("there is traffic to repeat", has_captured, String::new).await;
+        wait_until("there is traffic to replay", has_captured, String::new).await;
         let datagrams = proxies.iter().flat_map(|proxy| proxy.datagrams()).collect();
         let members = cluster.nodes[0].members().to_vec();
         let mut forger = DatagramForger::new(SEED, datagrams, members);
@@ -203,7 +203,7 @@ impl<'a> TrafficInjector<'a> {
             let node = &self.cluster.nodes[victim];
             let describe = || format!("{:?}", AdminHandle::new(node).stats().membership.datagrams);
             tokio::select! {
-                () = wait_until("a burst is taken", is_processed, describe) => {}
+                () = wait_until("a burst is processed", is_processed, describe) => {}
                 // With checks disabled, the attack may have stopped the node.
                 _ = node.stopped() => {}
             }

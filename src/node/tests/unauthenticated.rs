@@ -71,7 +71,12 @@ async fn wait_for_members(node: &Node, count: usize) {
         let is_live = |member: &&phalanx_gossip::swim::Member| member.state() == MemberState::Alive;
         members.iter().filter(is_live).count()
     };
-    wait_until("it sees all", || live() == count, || live().to_string()).await;
+    wait_until(
+        "all members are live",
+        || live() == count,
+        || live().to_string(),
+    )
+    .await;
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -140,7 +145,10 @@ async fn concurrent_handshakes_from_one_address_succeed() {
     }
     let dialed = dials.join_all().await;
     let failed: Vec<_> = dialed.iter().filter_map(|it| it.as_ref().err()).collect();
-    assert!(failed.is_empty(), "{failed:?}");
+    assert!(
+        failed.is_empty(),
+        "all handshakes should succeed: {failed:?}"
+    );
     node.abort().await;
 }
 

@@ -522,7 +522,10 @@ mod tests {
     fn harmless_loss_is_not_blamed_for_overlapping_crash() {
         let [loss, crash] = impacts("{at: 5s, link: {loss: 1%}, for: 30s}, {at: 10s, crash: n3}");
         assert_eq!(loss.effect(), "raised no suspicion");
-        assert!(crash.known_to_all_after_ms.is_some(), "{crash:?}");
+        assert!(
+            crash.known_to_all_after_ms.is_some(),
+            "every node should learn of the crash: {crash:?}"
+        );
         assert_eq!((crash.lasted_ms, crash.recovered_after_ms), (None, None));
     }
 

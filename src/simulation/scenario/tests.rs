@@ -337,7 +337,7 @@ fn scenario_errors_name_line_and_remedy() {
         assert_ne!(text, HALVES, "{wrong}");
         let error = parse(&text).unwrap_err().to_string();
         let is_expected = error.starts_with(&format!("halves.yaml:{expected}"));
-        assert!(is_expected, "{wrong}\n{error}");
+        assert!(is_expected, "unexpected error for {wrong}\n{error}");
     }
     let key = format!("at: 5s, metadata: {{nodes: n1, key: {}}}", "k".repeat(200));
     let long = parse(&HALVES.replace(SPLIT, &key)).unwrap_err().to_string();
@@ -434,7 +434,10 @@ fn scenario_expectation_fails_when_all_nodes_are_down() {
     ] {
         let text = text.replace(TRUTH, &format!("within: 15s, of: split.start, {predicate}"));
         let failure = failure_of(&text).unwrap();
-        assert!(failure.message.ends_with(expected), "{failure}");
+        assert!(
+            failure.message.ends_with(expected),
+            "expected {expected:?} in: {failure}"
+        );
     }
 }
 

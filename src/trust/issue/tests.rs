@@ -224,7 +224,7 @@ fn certificate_is_reissued_for_existing_key() {
         "::1",
         "spiffe://a/1",
     ] {
-        assert!(names.contains(name), "{name}: {names}");
+        assert!(names.contains(name), "expected {name} in {names}");
     }
     assert_eq!(names.matches("localhost").count(), 1);
     assert_ne!(new.leaf_sha256(), old.leaf_sha256());
@@ -351,7 +351,10 @@ fn csr_is_signed_for_every_usable_key() {
             let csr = SigningRequest::load(&directory.path("it.csr"));
             if !expected.is_empty() {
                 let error = csr.err().unwrap().to_string();
-                assert!(error.contains(expected), "{key} {signed}: {error}");
+                assert!(
+                    error.contains(expected),
+                    "expected {expected:?} for {key} {signed}: {error}"
+                );
                 continue;
             }
             let csr = csr.unwrap_or_else(|error| panic!("{key} {signed}: {error}"));

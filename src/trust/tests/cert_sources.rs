@@ -150,7 +150,10 @@ fn load_error_names_actual_file_format() {
         for (credentials, reason) in cases {
             let error = load(credentials).unwrap_err();
             assert_eq!(error.reason(), reason, "{error}");
-            assert!(error.to_string().contains(format), "{format}: {error}");
+            assert!(
+                error.to_string().contains(format),
+                "expected {format:?} in: {error}"
+            );
         }
     }
     // Docker creates a directory when asked to mount a file that doesn't exist.
@@ -201,7 +204,10 @@ fn unusable_key_error_states_reason() {
     ] {
         let error = load(&chain, &key).unwrap_err();
         assert_eq!(error.reason(), reason, "{error}");
-        assert!(format!("{error:?}").contains(text), "{error:?}");
+        assert!(
+            format!("{error:?}").contains(text),
+            "expected {text:?} in {error:?}"
+        );
     }
     let unset = TlsContext::load(&TlsInputs::new(Credentials::files("", "")), NOW).unwrap_err();
     assert_eq!(unset.reason(), "missing-setting");

@@ -124,7 +124,7 @@ fn identity_mismatch_shows_expected_and_actual_names() {
         text.contains("CN x\\ny, host a.b") && text.contains("common name `admin`"),
         "{text}"
     );
-    assert!(!text.contains('\n'), "{text}");
+    assert!(!text.contains('\n'), "unescaped: {text:?}");
 }
 
 /// Invalid rules and likely mistakes are both reported at startup.

@@ -634,7 +634,7 @@ fn certificate_names_in_errors_are_escaped() {
     let leaf =
         CertBuilder::v3("x\n\u{1b}[31mERROR", "nobody").sign(&TestKey::new(), &TestKey::new());
     let text = assert_refused(&pki.verifier(), &[&leaf], "unknown-issuer").to_string();
-    assert!(!text.contains(['\n', '\u{1b}']), "{text:?}");
+    assert!(!text.contains(['\n', '\u{1b}']), "unescaped: {text:?}");
 }
 
 #[test]

@@ -123,7 +123,7 @@ fn unsupported_critical_extension_is_rejected_with_remedy() {
                     let reason = "unknown-critical-extension";
                     let error = assert_refused(&pki.verifier(), &[&leaf, &int], reason);
                     let text = format!("{error}; {}", error.remedy().unwrap());
-                    assert!(text.contains(remedy), "{text}");
+                    assert!(text.contains(remedy), "expected {remedy:?} in: {text}");
                 }
             }
         }

@@ -13,11 +13,14 @@ fn assert_unsupported(root: &CertBuilder, leaf: &CertBuilder, cause: &str) {
     let verifier = node(&[&own, &root], &key);
     let error = assert_refused(&verifier, &[&leaf], "unsupported");
     let (refusal, remedy) = (error.to_string(), error.remedy().unwrap());
-    assert!(refusal.contains(cause), "{refusal}");
+    assert!(refusal.contains(cause), "expected {cause:?} in: {refusal}");
 
     let file = chain_file(&[&leaf, &root]);
     let at_startup = load(&file, &key.pem()).unwrap_err();
-    assert!(at_startup.to_string().contains(&refusal), "{at_startup}");
+    assert!(
+        at_startup.to_string().contains(&refusal),
+        "expected {refusal:?} in: {at_startup}"
+    );
     assert!(
         at_startup.remedy().unwrap().contains(remedy),
         "{at_startup:?}"

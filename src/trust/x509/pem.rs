@@ -340,7 +340,10 @@ mod tests {
             (ONE.replace("AAEC", "AA=A"), "not valid base64"),
         ] {
             let error = bodies(&text).expect_err(&text).to_string();
-            assert!(error.contains(expected), "{text}\n-> {error}");
+            assert!(
+                error.contains(expected),
+                "expected {expected:?} for {text}\n-> {error}"
+            );
         }
     }
 

@@ -167,8 +167,8 @@ async fn join_refusal_reason_reaches_every_waiting_caller(fixture: NodeFixture) 
         texts(messenger.request(&own, "never", "").await.unwrap_err()),
     ] {
         for part in ["MemberIdInUse", &contact, "a unique nodeId or memberId"] {
-            assert!(text.contains(part), "{text}");
-            assert!(debug.contains(part), "{debug}");
+            assert!(text.contains(part), "expected {part:?} in: {text}");
+            assert!(debug.contains(part), "expected {part:?} in: {debug}");
         }
     }
     let (text, debug) = texts(read.unwrap_err());

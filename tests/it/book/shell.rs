@@ -92,7 +92,7 @@ impl ShellSession {
         }
         let mut shell = ShellProcess::spawn(shell, directory.path(), &work);
         shell.paste(script);
-        wait_until("the page is done", PAGE_TIMEOUT, || {
+        wait_until("the page's commands finish", PAGE_TIMEOUT, || {
             let ended = shell.0.try_wait().unwrap();
             ended.ok_or_else(|| format!("blocks that ended: {}", statuses(directory.path())))
         });

@@ -212,7 +212,7 @@ impl BrokerProcess {
     /// doesn't respond.
     pub(crate) fn states(&self) -> Result<MemberStates, String> {
         let response = self.get("/members")?;
-        let members = response.as_array().ok_or("no array")?;
+        let members = response.as_array().ok_or("expected a JSON array")?;
         let text = |member: &Value, name| member[name].as_str().unwrap().to_owned();
         Ok(members
             .iter()
@@ -339,7 +339,9 @@ pub(crate) fn request_with(
     write!(stream, "{method} {path} HTTP/1.0\r\n{headers}\r\n").map_err(text)?;
     let mut response = String::new();
     stream.read_to_string(&mut response).map_err(text)?;
-    let (head, body) = response.split_once("\r\n\r\n").ok_or("no HTTP")?;
+    let (head, body) = response
+        .split_once("\r\n\r\n")
+        .ok_or("malformed HTTP response")?;
     Ok((head.to_owned(), body.to_owned()))
 }
 

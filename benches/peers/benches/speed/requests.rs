@@ -193,7 +193,7 @@ async fn request_echo(messenger: &Messenger, payload: &Bytes) -> Result<(), BoxE
     if reply.len() == payload.len() {
         Ok(())
     } else {
-        Err("another reply".into())
+        Err("unexpected reply".into())
     }
 }
 

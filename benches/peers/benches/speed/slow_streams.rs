@@ -54,7 +54,7 @@ pub(crate) async fn measure(
         let round = async || Ok((median(&loaded).await?, median(&idle).await?));
         ratios.push(ratio.measure(args, round).await?);
         if streams.try_join_next().is_some() {
-            return Err("a slow stream has ended".into());
+            return Err("a slow stream ended early".into());
         }
     }
     Ok(ratios)

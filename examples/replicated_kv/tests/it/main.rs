@@ -76,7 +76,11 @@ async fn kill_leaders(transport: &'static str) {
     cluster.wait_for_leader("0,1,2,3").await;
     cluster.terminate(3).await;
     let kept = format!("{transport} was given up for TCP 0 times");
-    assert!(cluster.logs().contains(&kept), "{}", cluster.logs());
+    assert!(
+        cluster.logs().contains(&kept),
+        "expected {kept:?} in:\n{}",
+        cluster.logs()
+    );
     cluster.wait_for_leader("0,1,2").await;
     wait_for_responses("answers of the three again").await;
     log.is_done.store(true, Ordering::Relaxed);

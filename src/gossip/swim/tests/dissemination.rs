@@ -158,7 +158,10 @@ fn relay_keeps_unknown_fields_and_drops_unknown_updates() {
     let bodies: Vec<_> = bodies.filter(gossip).collect();
     assert!(!bodies.is_empty());
     let expected = body(&GossipMessage::Gossip, &[newer]);
-    assert!(bodies.iter().all(|body| *body == expected), "{bodies:?}");
+    assert!(
+        bodies.iter().all(|body| *body == expected),
+        "each body should be {expected:?}, got {bodies:?}"
+    );
 }
 
 /// The first record seen for a version wins, and the owner refutes any that it didn't issue.
@@ -199,7 +202,10 @@ fn tcp_only_member_gets_datagrams_only_for_pings_and_accusations() {
         let accuses = body
             .updates()
             .any(|update| matches!(update.unwrap(), UpdateRef::Accusation(_)));
-        assert!(by_frame || is_ping || accuses, "{action:?}");
+        assert!(
+            by_frame || is_ping || accuses,
+            "unexpected datagram: {action:?}"
+        );
     }
     assert!(
         actions

@@ -200,7 +200,10 @@ fn accusation_learned_by_sync_is_forwarded_only_to_accused() {
         let mut accusing = sends(&actions);
         accusing.retain(|(_, body)| body.windows(accused.len()).any(|part| part == accused));
         assert!(!accusing.is_empty());
-        assert!(accusing.iter().all(|(to, _)| *to == "c"), "{accusing:?}");
+        assert!(
+            accusing.iter().all(|(to, _)| *to == "c"),
+            "only the accused should be told: {accusing:?}"
+        );
         assert_eq!(state(&a, "c"), Some(MemberState::Alive));
     }
 }

@@ -67,7 +67,7 @@ fn measured_round_trip_matches_link_latency() {
                 one.messenger().request(&id(2), "echo", "").await?;
             }
             sleep(secs(3)).await;
-            let round_trip = one.round_trip(&id(2)).ok_or("it is not measured")?;
+            let round_trip = one.round_trip(&id(2)).ok_or("no round trip was measured")?;
             assert!(
                 (millis(40)..millis(50)).contains(&round_trip),
                 "expected 40 to 50 ms, took {round_trip:?}"
@@ -91,7 +91,7 @@ fn metadata_change_causes_one_event() {
         one.leave(secs(5)).await;
         let mut names = Vec::new();
         while names.last() != Some(&"MemberLeft") {
-            if let StreamItem::Event(event) = events.next().await.ok_or("it has stopped")? {
+            if let StreamItem::Event(event) = events.next().await.ok_or("the node stopped")? {
                 names.push(event.name());
             }
         }

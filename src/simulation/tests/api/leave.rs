@@ -69,7 +69,7 @@ pub(super) async fn cluster<const N: usize>(
         });
     }
     serve_echo(&nodes).await?;
-    Ok(nodes.try_into().expect("there are N"))
+    Ok(nodes.try_into().unwrap())
 }
 
 /// Registers a handler that counts the messages received on `subject`.
@@ -235,7 +235,7 @@ fn leave_ends_under_endless_load() {
         let is_unsent = |error: &MessageError| error.delivery() == DeliveryStatus::NotSent;
         assert!(
             !errors.is_empty() && errors.iter().all(is_unsent),
-            "{errors:?}"
+            "some calls should fail, all as unsent: {errors:?}"
         );
         Ok(())
     });

@@ -97,7 +97,10 @@ async fn send_requests(node: Node) -> TestResult {
                     );
                     let has_left = node.live().get(member.id()).is_none();
                     let is_not_sent = error.delivery() == DeliveryStatus::NotSent;
-                    assert!((is_leaving || has_left) && is_not_sent, "{error}");
+                    assert!(
+                        (is_leaving || has_left) && is_not_sent,
+                        "unexpected error: {error}"
+                    );
                 }
             }
         }

@@ -34,7 +34,7 @@ fn restart_with_new_key_rejoins_without_warnings() {
                 nodes.push(start(id).await??);
             }
             sleep(secs(10)).await;
-            let old = nodes.pop().ok_or("there are three nodes")?;
+            let old = nodes.pop().ok_or("expected three nodes")?;
             if is_graceful {
                 old.leave(secs(5)).await;
             } else {

@@ -160,7 +160,7 @@ fn tcp_segments_arrive_after_partition_heals() {
         assert_eq!(last.1, 77, "{effect}");
         assert!(
             (10..=10 + at_most).contains(&last.0),
-            "{effect}: {arrived:?}"
+            "{effect}: the last segment should be at most {at_most} ms late: {arrived:?}"
         );
     }
 }

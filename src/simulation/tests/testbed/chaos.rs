@@ -100,7 +100,10 @@ fn chaos_one_way_cut_keeps_other_direction() {
             });
             let (messenger, to) = (nodes[0].messenger(), nodes[1].local());
             let reply = timeout(secs(1), messenger.request(to.id(), "news", "")).await;
-            assert!(reply.is_err() && received.try_recv().is_ok(), "{reply:?}");
+            assert!(
+                reply.is_err() && received.try_recv().is_ok(),
+                "the request should arrive but its reply should not: {reply:?}"
+            );
         },
     );
 }

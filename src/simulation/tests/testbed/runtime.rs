@@ -327,7 +327,10 @@ fn events_of_ten_members_are_deterministic_per_seed() {
 
 fn assert_events_are_deterministic(count: usize) {
     let first = log(count, 7);
-    assert!(first.lines().count() > count * count, "{first}");
+    assert!(
+        first.lines().count() > count * count,
+        "too few events:\n{first}"
+    );
     println!("{:02x?}", sha256(first.as_bytes()));
     assert!(first == log(count, 7));
     assert!(first != log(count, 8));

@@ -257,7 +257,7 @@ async fn aborted_node_fails_pending_requests(fixture: NodeFixture) {
         error,
         MessageError::Unreachable { .. } | MessageError::NotAMember
     );
-    assert!(is_gone, "{error}");
+    assert!(is_gone, "unexpected error: {error}");
     assert_eq!(error.delivery(), NotSent);
 }
 

@@ -154,6 +154,6 @@ async fn blocking_handler_is_logged_with_subject(fixture: NodeFixture) {
     for subject in ["call", "stream"] {
         let field = format!("subject=\"{subject}\"");
         let is_warning = |line: &str| line.contains("blocked its thread") && line.contains(&field);
-        assert!(log.lines().any(is_warning), "{log}");
+        assert!(log.lines().any(is_warning), "expected a warning in: {log}");
     }
 }

@@ -73,7 +73,7 @@ fn browser_dashboard_shows_joins_refusals_and_deaths() {
 }
 
 pub(crate) fn visit(page: &BrowserPage, fixture: &BrokerFixture) {
-    wait_until("the page is there", TIMEOUT, || {
+    wait_until("the dashboard is served", TIMEOUT, || {
         let (head, _) = request(fixture.admin_port(0), "GET", "/")?;
         let is_served = head.starts_with("HTTP/1.0 200");
         is_served.then_some(()).ok_or(head)
@@ -115,7 +115,7 @@ fn assert_refusal_is_shown(page: &BrowserPage, fixture: &BrokerFixture) {
 
 fn assert_death_is_shown(page: &BrowserPage, brokers: &mut [BrokerProcess]) {
     brokers[2].process.stop();
-    wait_until("somebody suspects it", TIMEOUT, || {
+    wait_until("broker 2 is suspected", TIMEOUT, || {
         let cells = cells(page, "suspects");
         let is_seen = cells.iter().any(|cell| cell.ends_with(" suspects 2"));
         is_seen.then_some(()).ok_or_else(|| format!("{cells:?}"))
@@ -209,7 +209,10 @@ fn assert_no_external_requests(page: &BrowserPage, fixture: &BrokerFixture) {
     );
     let is_ours =
         |name: &&str| name.starts_with(&fixture.admin_url(0)) || name.starts_with("data:");
-    assert!(requested.iter().all(is_ours), "{requested:?}");
+    assert!(
+        requested.iter().all(is_ours),
+        "the page should make no external requests: {requested:?}"
+    );
     assert_eq!(page.console_errors(), [""; 0]);
 }
 

@@ -72,7 +72,10 @@ fn assert_commands_show_cluster(fixture: &BrokerFixture) {
     for (args, expected_text) in [(&["members"], "this node"), (&["events"], "2 joined")] {
         let (code, out, err) = fixture.run_admin(0, args);
         assert_eq!(code, Some(0), "{args:?}: {err}");
-        assert!(out.contains(expected_text), "{args:?}: {out}");
+        assert!(
+            out.contains(expected_text),
+            "expected {expected_text:?} for {args:?}: {out}"
+        );
     }
 }
 
@@ -213,7 +216,7 @@ fn admin_server_requires_token_over_tls() {
         }
         run(command.args(["members", "--format", "json", "--admin", &https]))
     };
-    wait_until("it answers", TIMEOUT, || {
+    wait_until("the node answers", TIMEOUT, || {
         let (code, _, err) = list_members(TOKEN);
         (code == Some(0)).then_some(()).ok_or(err)
     });
@@ -233,7 +236,10 @@ fn admin_server_requires_token_over_tls() {
             err.starts_with("error: response from https://localhost:"),
             "{err}"
         );
-        assert!(err.contains(expected_text), "{err}");
+        assert!(
+            err.contains(expected_text),
+            "expected {expected_text:?} in: {err}"
+        );
     }
     let (code, _, err) =
         run(phalanx(&[("PHALANX_ADMIN_TOKEN", TOKEN.to_owned())])
@@ -259,7 +265,7 @@ fn admin_server_needs_token_beyond_loopback() {
     }
     variables.push(("MANAGEMENT_SERVER_TOKEN", TOKEN.to_owned()));
     let broker = fixture.start_with_env(0, &variables);
-    wait_until("it warns", TIMEOUT, || {
+    wait_until("the node warns", TIMEOUT, || {
         let log = broker.process.stderr();
         let warns = log.contains("has no certificate") && log.contains("ssl.certificate");
         warns.then_some(()).ok_or(log)
@@ -278,7 +284,7 @@ fn admin_server_rejects_bad_token_host_and_origin() {
         let response = request_with(port, method, path, headers);
         response.map_or_else(|error| error, |(head, _)| head[9..12].to_owned())
     };
-    wait_until("it is ready", TIMEOUT, || {
+    wait_until("the node is ready", TIMEOUT, || {
         let ready = status("GET", "/ready", "");
         (ready == "204").then_some(()).ok_or(ready)
     });
@@ -326,7 +332,10 @@ fn admin_server_rejects_bad_token_host_and_origin() {
             .filter(|it| *it != "head")
             .collect();
         let described = operations.as_object().unwrap().keys();
-        assert!(described.eq(allowed), "{path}: {head}");
+        assert!(
+            described.eq(allowed),
+            "the allowed methods should match the OpenAPI document for {path}: {head}"
+        );
     }
     // The node has recorded every event since startup.
     let (_, events) = request_with(port, "GET", "/events/recent", &bearer).unwrap();

@@ -326,7 +326,7 @@ fn prometheus_scrapes_with_documented_config() {
         ))
         .arg(format!("--web.listen-address=127.0.0.1:{port}"));
     let _prometheus = ChildProcess::spawn("prometheus", &mut command, directory);
-    wait_until("it has scraped the node", TIMEOUT, || {
+    wait_until("Prometheus scrapes the node", TIMEOUT, || {
         let query = "/api/v1/query?query=phalanx_ready%7Bjob%3D%22phalanx%22%7D";
         let (_, body) = request(port, "GET", query)?;
         if body.contains("\"1\"") {
@@ -352,7 +352,7 @@ fn certificate_list_shows_matching_identity_rules() {
         fixture.start_with_env(id, &variables)
     });
     wait_for_view(&brokers.iter().collect::<Vec<_>>(), &alive(0..2));
-    let list = wait_until("both are listed", TIMEOUT, || {
+    let list = wait_until("both certificates are listed", TIMEOUT, || {
         let view = brokers[0].get("/certificates")?;
         let members = view["members"].as_array().unwrap().clone();
         match members.len() {

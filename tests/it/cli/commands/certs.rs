@@ -396,7 +396,10 @@ zeebe.broker.network.security: {enabled: true, certificateChainPath: nodes/node0
         openssl(dir, "dgst -sha256 -binary -out node0.sha256 node0.der");
         let digest = fs::read(dir.join("node0.sha256")).unwrap();
         let fingerprint: String = digest.iter().map(|byte| format!("{byte:02x}")).collect();
-        assert!(stdout.contains(&fingerprint), "{stdout}");
+        assert!(
+            stdout.contains(&fingerprint),
+            "expected {fingerprint} in: {stdout}"
+        );
     }
 }
 
@@ -450,7 +453,10 @@ fn public_certificate_must_match_contact_point() {
             .unwrap();
         let stdout = String::from_utf8(output.stdout).unwrap();
         assert_eq!(output.status.code(), Some(code), "{host}: {stdout}");
-        assert!(stdout.contains(words), "{host}: {stdout}");
+        assert!(
+            stdout.contains(words),
+            "expected {words:?} for {host}: {stdout}"
+        );
     }
 }
 
@@ -481,7 +487,7 @@ fn failed_certs_command_writes_no_files() {
     assert_succeeds(dir, "ca other");
     let (stdout, _) = assert_succeeds(dir, "ca locked --key-password-file password");
     let next = "--ca locked/ca.pem --ca-key-password-file password ";
-    assert!(stdout.contains(next), "{stdout}");
+    assert!(stdout.contains(next), "expected {next:?} in: {stdout}");
     assert_succeeds(dir, "node made --ca ca/ca.pem --id 0 --settings none");
     let before = tree(dir);
     for (args, words) in [

@@ -64,7 +64,10 @@ impl ConfigOutput {
     fn expect_line(&self, code: i32, start: &str, words: &str) {
         assert_eq!(self.code, code, "{self:?}");
         assert_eq!(message_count(&self.stderr), 1, "{self:?}");
-        assert!(self.stderr.starts_with(start), "{start}: {self:?}");
+        assert!(
+            self.stderr.starts_with(start),
+            "stderr should start with {start:?}: {self:?}"
+        );
         for word in words.split(' ') {
             assert!(self.stderr.contains(word), "expected {word:?} in {self:?}");
         }
@@ -307,7 +310,11 @@ fn config_check_reports_all_errors() {
     assert_eq!(verdict["ok"], false);
     assert_eq!(verdict["errors"].as_array().unwrap().len(), 4);
     for name in ["CERTIFICATECHAINPATH", "PRIVATEKEYPATH", "NODEID", "TOKNE"] {
-        assert!(run.stderr.contains(name), "{name}: {}", run.stderr);
+        assert!(
+            run.stderr.contains(name),
+            "expected {name} in: {}",
+            run.stderr
+        );
     }
 }
 

@@ -96,7 +96,10 @@ fn doctor_and_log_report_different_voters() {
     let output = output.unwrap();
     let report = String::from_utf8_lossy(&output.stdout);
     let finding = "member 1 uses a different voter list (0, 1, 2)";
-    assert!(report.contains(finding), "{report}");
+    assert!(
+        report.contains(finding),
+        "expected {finding:?} in: {report}"
+    );
     assert_eq!(output.status.code(), Some(1));
 }
 

@@ -75,7 +75,7 @@ fn assert_escaped(command: &str, output: &[u8]) {
     let is_control = |it: char| it.is_control() || ['\u{202e}', '\u{2066}'].contains(&it);
     assert!(
         !text.replace('\n', "").contains(is_control),
-        "{command}: {text:?}"
+        "unescaped output from {command}: {text:?}"
     );
 }
 

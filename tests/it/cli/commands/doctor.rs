@@ -76,7 +76,7 @@ fn doctor_dry_run_leaves_cluster_unchanged() {
         let cluster = pair(&fixture, &security);
         let variables = fixture.variables(2, &security[2], &[0, 1, 2]);
         let (found, is_good) = findings(&variables);
-        assert!(is_good, "{found:#?}");
+        assert!(is_good, "the dry run should pass: {found:#?}");
         let targets: Vec<_> = found
             .iter()
             .map(|one| one["to"].as_str().unwrap())
@@ -248,7 +248,10 @@ fn doctor_detects_plaintext_cluster_from_tls_node() {
     let report = String::from_utf8(output.stdout).unwrap();
     let explanation = "\n    TLS is enabled on this node but disabled on the peer\n    help: set \
         security";
-    assert!(report.contains(explanation), "{report}");
+    assert!(
+        report.contains(explanation),
+        "expected {explanation:?} in: {report}"
+    );
     assert_eq!(
         report.matches("disabled on the peer").count(),
         1,
@@ -298,7 +301,7 @@ fn doctor_works_while_node_is_running() {
         let port = "ZEEBE_BROKER_NETWORK_INTERNALAPI_ADVERTISEDPORT";
         variables.push((port, fixture.port(3).to_string()));
         let outside = fixture.start_with_env(2, &variables);
-        wait_until("it is refused", TIMEOUT, || {
+        wait_until("the node is refused", TIMEOUT, || {
             let refusals = outside.get("/refusals")?;
             let is_refused = refusals[0]["code"] == "DialBackFailed";
             is_refused.then_some(()).ok_or_else(|| refusals.to_string())

@@ -71,7 +71,7 @@ fn bind_flag_keeps_advertised_host() {
     ];
     let args = ["--bind", "127.0.0.1:0", "--management-port", "-1"];
     let broker = fixture.start_with_args(0, &variables, &args);
-    let log = wait_until("it listens", TIMEOUT, || {
+    let log = wait_until("the node listens", TIMEOUT, || {
         let log = broker.process.stderr();
         log.contains("broker started")
             .then(|| log.clone())
@@ -91,7 +91,10 @@ fn port_offset_does_not_move_flags() {
     let (_, out, err) =
         run(phalanx(&offset).args(["doctor", "--bind", &address, "--advertise", &address]));
     let expected = format!("bound to {address}, advertising {address}");
-    assert!(out.contains(&expected), "{out}{err}");
+    assert!(
+        out.contains(&expected),
+        "expected {expected:?} in: {out}{err}"
+    );
 }
 
 #[test]
@@ -132,7 +135,10 @@ fn endless_files_are_refused() {
             .env(variable, "/dev/zero")
             .args(line.split(' ')));
         assert_eq!(code, Some(2), "{variable} {line}: {err}");
-        assert!(err.contains(words), "{variable} {line}: {err}");
+        assert!(
+            err.contains(words),
+            "expected {words:?} for {variable} {line}: {err}"
+        );
     }
 }
 
@@ -229,7 +235,10 @@ fn config_check_finds_start_failures() {
         command.env(variable, value).args(["config", "check"]);
         let (code, out, err) = run(&mut command);
         assert_eq!((code, out.as_str()), (Some(2), ""), "{variable}: {err}");
-        assert!(final_error(&err).contains(variable), "{err}");
+        assert!(
+            final_error(&err).contains(variable),
+            "the final error should name {variable}: {err}"
+        );
         assert!(
             !err.contains(&format!("warning: environment variable {variable}")),
             "{err}"
@@ -258,7 +267,7 @@ fn config_check_finds_start_failures() {
         let (_, _, err) = run(phalanx(&variables)
             .env(variable, &crl)
             .args(["config", "check"]));
-        assert!(err.contains(remedy), "{err}");
+        assert!(err.contains(remedy), "expected {remedy:?} in: {err}");
     }
 }
 

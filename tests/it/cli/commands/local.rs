@@ -27,12 +27,15 @@ fn local_check_reports_join_and_leave_times() {
             "{text}"
         );
         let fits = |line: &str| line.len() <= 80 || line.starts_with("Logs: ");
-        assert!(text.lines().all(fits), "{text}");
+        assert!(text.lines().all(fits), "a line is too wide:\n{text}");
         let figures = text.lines().last().unwrap();
         let [formed, left] = seconds(figures);
         // Both durations are part of the total running time, but each is rounded to a tenth of a
         // second.
-        assert!(formed + left <= took + 0.2, "{figures}");
+        assert!(
+            formed + left <= took + 0.2,
+            "the reported times should fit in {took} s: {figures}"
+        );
         let directory = log_directory(&text);
         assert_eq!(directory.exists(), options.contains(&"--keep"), "{text}");
         if !directory.exists() {
@@ -121,7 +124,10 @@ fn local_cluster_reports_node_startup_failure() {
     let (code, stdout, text) = run(command.arg(base.to_string()));
     assert_eq!(code, Some(1), "{text}");
     let kept = log_directory(&stdout);
-    assert!(kept.join("node1.log").exists(), "{stdout}");
+    assert!(
+        kept.join("node1.log").exists(),
+        "the node's log should be kept: {stdout}"
+    );
     std::fs::remove_dir_all(kept).unwrap();
     for words in [
         "error: node 1 exited unexpectedly",
@@ -142,7 +148,7 @@ fn local_nodes_exit_with_parent_process() {
         let mut command = phalanx(&[]);
         command.args(["local", "--nodes", "2", "--base-port", &base.to_string()]);
         let mut local = ChildProcess::spawn("local", &mut command, directory.path());
-        wait_until("both see both", TIMEOUT, || {
+        wait_until("the nodes see each other", TIMEOUT, || {
             let text = String::from_utf8(local.stdout()).unwrap();
             let has_converged =
                 text.contains("0     alive   alive") && text.contains("1     alive   alive");
@@ -176,9 +182,9 @@ fn commands_exit_when_stdout_is_closed() {
         (child, reader, line)
     };
     let wait = |mut child: Child| {
-        let status = wait_until("it ends", TIMEOUT, || {
+        let status = wait_until("the command exits", TIMEOUT, || {
             let status = child.try_wait().unwrap();
-            status.ok_or_else(|| "it runs".to_owned())
+            status.ok_or_else(|| "still running".to_owned())
         });
         assert_eq!(status.code(), Some(0));
     };
@@ -203,7 +209,7 @@ fn interrupted_local_check_leaves_gracefully() {
     command.args(["local", "--check", "--keep", "--nodes", "2"]);
     let directory = tempfile::tempdir().unwrap();
     let mut check = ChildProcess::spawn("check", &mut command, directory.path());
-    let text = wait_until("both see both", TIMEOUT, || {
+    let text = wait_until("the nodes see each other", TIMEOUT, || {
         let text = String::from_utf8(check.stdout()).unwrap();
         let has_converged = text.contains("1     alive   alive");
         if has_converged { Ok(text) } else { Err(text) }
@@ -249,7 +255,7 @@ fn members_command_waits_for_expected_states() {
     assert_eq!(stdout.lines().count(), 5, "{stdout}");
     assert!(stdout.starts_with("zeebe-cluster, formed 20"), "{stdout}");
     // Retry, since the command only waits briefly for the voters to respond.
-    wait_until("it shows the quorum", TIMEOUT, || {
+    wait_until("the output shows the quorum", TIMEOUT, || {
         let (_, out, _) = run(&mut members(&[]));
         out.contains(" of 2 voters responding\n")
             .then_some(())
@@ -262,7 +268,7 @@ fn members_command_waits_for_expected_states() {
     assert_eq!(seen[0]["quorum"]["voters"], 2, "{json}");
     for (id, member) in seen.iter().enumerate() {
         let address = format!("127.0.0.1:{}", fixture.port(id));
-        assert!(stdout.contains(&address), "{stdout}");
+        assert!(stdout.contains(&address), "expected {address} in: {stdout}");
         let expected = [
             ("id", id.to_string().into()),
             ("role", "broker".into()),
@@ -280,7 +286,7 @@ fn members_command_waits_for_expected_states() {
     let (code, _, _) = run(&mut members(&["--until", "1=left,2=unknown"]));
     assert_eq!(code, Some(0));
     // Retry, since the error only includes the state if the node responds within a second.
-    wait_until("the error has the state", TIMEOUT, || {
+    wait_until("the error includes the state", TIMEOUT, || {
         let (code, out, err) = run(&mut members(&["--until", "1=alive", "--within", "1"]));
         assert_eq!((code, out.contains("left")), (Some(1), true), "{out}");
         let has_state = err == "error: timed out after 1 s: member 1 is left, not alive\n";

@@ -20,7 +20,7 @@ fn metadata_set_by_cli_reaches_other_members() {
     let body = "Content-Length: 4\r\n\r\n\u{1}\u{2}";
     let (head, _) = request_with(fixture.admin_port(0), "PUT", "/metadata/blob", body).unwrap();
     assert!(head.starts_with("HTTP/1.0 200"), "{head}");
-    let own = wait_until("the other one has it", TIMEOUT, || {
+    let own = wait_until("the metadata reaches broker 1", TIMEOUT, || {
         let all = brokers[1].get("/metadata")?;
         let one = all
             .as_array()
@@ -63,7 +63,7 @@ fn metadata_set_by_cli_reaches_other_members() {
         let output = child.wait_with_output().unwrap();
         let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
         assert_eq!(output.status.code(), Some(exit), "{text}");
-        assert!(text.contains(words), "{text}");
+        assert!(text.contains(words), "expected {words:?} in: {text}");
     }
     let (code, _, err) = fixture.run_admin(0, &["metadata", "remove", "zoen"]);
     assert!(

@@ -124,7 +124,10 @@ timeline: [{at: 10s, every: 10s, times: 7, crash: n3, for: 2s}]
     assert_eq!(json["timeline"].as_array().unwrap().len(), 7);
     let known = &json["timeline"][0]["known_to_all_after_ms"];
     let expected = format!("known to all after {known} ms");
-    assert!(lines[1].contains(&expected), "{single}\n{json}");
+    assert!(
+        lines[1].contains(&expected),
+        "expected {expected:?} in: {single}\n{json}"
+    );
 
     let sweep = simulate(dir.path(), &["crashes.yaml", "--seeds", "1..2"]).stdout;
     assert_eq!(sweep, "pass  crashes, 2 seeds\n");
@@ -174,7 +177,11 @@ fn invalid_scenario_error_has_file_and_line() {
         let run = simulate(dir.path(), arguments);
         assert_eq!((run.code, run.stdout.as_str()), (2, ""), "{}", run.stderr);
         let expected = "planted.yaml:9: unknown name crsh; did you mean crash?";
-        assert!(run.stderr.contains(expected), "{}", run.stderr);
+        assert!(
+            run.stderr.contains(expected),
+            "expected {expected:?} in: {}",
+            run.stderr
+        );
     }
     fs::rename(
         dir.path().join("planted.yaml"),

@@ -122,7 +122,7 @@ fn status_reports_failed_reloads_until_repaired() {
         let text = format!("failed to reload {target}");
         wait_for_status(&fixture, 1, &format!("ReloadFailed: {text}"));
         let (_, events) = ask(&fixture, 0, "events");
-        assert!(events.contains(&text), "{events}");
+        assert!(events.contains(&text), "expected {text:?} in: {events}");
 
         fs::write(file, valid).unwrap();
         ask(&fixture, 0, "certs reload");

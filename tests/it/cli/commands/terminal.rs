@@ -45,14 +45,14 @@ fn terminal_output_has_color_and_progress() {
     );
     let plain = [variable.clone(), ("NO_COLOR", "1".to_owned())];
     let text = run_in_terminal("members", &[variable]);
-    assert!(text.contains(RED), "{text:?}");
+    assert!(text.contains(RED), "expected red text in {text:?}");
     let text = run_in_terminal("members", &plain);
     assert!(
         text.contains("dead") && !text.contains("\x1b[1;31m"),
         "{text:?}"
     );
     // Retry, since the line only appears if the node responds within a second.
-    wait_until("it shows the progress", TIMEOUT, || {
+    wait_until("progress is shown", TIMEOUT, || {
         let text = run_in_terminal("members --until 1=alive --within 1", &plain);
         let is_shown = text.contains("waiting: member 1 is dead, not alive …");
         is_shown.then_some(()).ok_or(text)

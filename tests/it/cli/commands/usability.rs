@@ -70,7 +70,7 @@ fn ready_command_fails_until_node_joins() {
         let address = format!("127.0.0.1:{}", fixture.admin_port(id));
         run(phalanx(&[("PHALANX_ADMIN", address)]).arg("ready"))
     };
-    wait_until("the first is ready", TIMEOUT, || match ready(0) {
+    wait_until("broker 0 is ready", TIMEOUT, || match ready(0) {
         (Some(0), out, _) if out == "ready\n" => Ok(()),
         other => Err(format!("{other:?}")),
     });
@@ -81,7 +81,7 @@ fn ready_command_fails_until_node_joins() {
         unused_port,
     ));
     let outside = fixture.start_with_env(1, &variables);
-    wait_until("it is refused", TIMEOUT, || {
+    wait_until("the node is refused", TIMEOUT, || {
         outside.get("/members")?;
         let count = outside.refusals("DialBackFailed") + contact.refusals("DialBackFailed");
         (count > 0)

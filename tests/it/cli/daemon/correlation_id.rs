@@ -336,12 +336,12 @@ fn expect_final_log_line(mut joiner: BrokerProcess, member: &BrokerProcess, code
     let message = last["message"].as_str().unwrap();
     let ours = "this node cannot join because it refused ";
     let is_final_error = message.starts_with(ours) || message.contains(" refused this node: ");
-    assert!(is_final_error, "{last}");
+    assert!(is_final_error, "expected the final error, got {last}");
     assert_eq!(last["level"], "ERROR", "{last}");
     assert!(
         correlation_ids(member, member_code(code))
             .iter()
             .any(|name| message.contains(name)),
-        "{last}"
+        "the error should carry the correlation id: {last}"
     );
 }

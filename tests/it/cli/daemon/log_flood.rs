@@ -85,7 +85,7 @@ fn flooded_broker() -> (BrokerFixture, BrokerProcess) {
         ("ZEEBE_BROKER_NETWORK_TRANSPORT", "quic".to_owned()),
     ]);
     let broker = fixture.start_with_args(0, &variables, &["--log-format", "json"]);
-    wait_until("it is ready", TIMEOUT, || {
+    wait_until("the node is ready", TIMEOUT, || {
         let (head, _) = request_with(fixture.admin_port(0), "GET", "/ready", "")?;
         head.contains("204").then_some(()).ok_or(head)
     });
@@ -165,7 +165,10 @@ fn connection_flood_does_not_evict_death_event() {
     let of_kind = |kind: &str| events.iter().filter(|event| event["kind"] == kind).count();
     assert_eq!(of_kind("MemberDied"), 1);
     let refused = of_kind("Refused");
-    assert!((1..=2 * LINES_MAX).contains(&refused), "{refused}");
+    assert!(
+        (1..=2 * LINES_MAX).contains(&refused),
+        "refusals should be logged but rate-limited, got {refused} lines"
+    );
     let admin = fixture.admin_url(0);
     let output = phalanx(&[]).args(["events", "--admin", &admin]).output();
     let stdout = String::from_utf8(output.unwrap().stdout).unwrap();
@@ -182,7 +185,7 @@ fn file_descriptor_exhaustion_is_logged_once() {
     }
     let fixture = BrokerFixture::new(1);
     let broker = fixture.start(0, &BrokerSecurity::Plain);
-    wait_until("it listens", TIMEOUT, || broker.states());
+    wait_until("the node listens", TIMEOUT, || broker.states());
     let process = broker.process.id().to_string();
     let open = || {
         let descriptors = fs::read_dir(format!("/proc/{process}/fd"));
@@ -223,7 +226,7 @@ fn file_descriptor_exhaustion_is_logged_once() {
         });
         assert!(warning.contains("LimitNOFILE"), "{warning}");
         drop(connections);
-        wait_until("some are free", TIMEOUT, || is_full(false));
+        wait_until("descriptors are freed", TIMEOUT, || is_full(false));
     }
     // The warning repeats once a minute.
     let warnings = warnings();

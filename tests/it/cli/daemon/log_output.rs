@@ -43,7 +43,7 @@ impl LogOutputFault {
                 let is_closed = writer.write_all(b"\n").is_err();
                 is_closed
                     .then_some(())
-                    .ok_or_else(|| "it is open".to_owned())
+                    .ok_or_else(|| "still open".to_owned())
             });
         }
         (writer.into(), reader)
@@ -60,7 +60,7 @@ fn run_with_broken_output(
 ) -> String {
     let (stderr, reader) = log.open();
     let mut child = command.stderr(stderr).spawn().unwrap();
-    wait_until(&format!("{log:?}: it serves"), TIMEOUT, || {
+    wait_until(&format!("{log:?}: the node responds"), TIMEOUT, || {
         request(admin, "GET", "/ready")?;
         let (_, metrics) = request(admin, "GET", "/metrics")?;
         is_as_expected(&metrics).then_some(()).ok_or(metrics)
@@ -74,11 +74,11 @@ fn run_with_broken_output(
         })
     });
     assert!(send_signal("TERM", child.id().into()));
-    let status = wait_until(&format!("{log:?}: it ends"), TIMEOUT, || {
+    let status = wait_until(&format!("{log:?}: the node exits"), TIMEOUT, || {
         child
             .try_wait()
             .unwrap()
-            .ok_or_else(|| "it runs".to_owned())
+            .ok_or_else(|| "still running".to_owned())
     });
     assert_eq!(status.code(), Some(0), "{log:?}");
     // Drop our copy of the write end so that the reader sees EOF.

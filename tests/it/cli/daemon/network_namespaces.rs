@@ -280,7 +280,10 @@ fn node_follows_address_of_its_interface() {
     let security = fixture.certificates();
     let brokers = [1, 2].map(|number| network.start_pod(&fixture, number, &security, None));
     network.wait_for_events(2, "Alone", 1);
-    assert!(!network.is_ready(2), "it advertises loopback");
+    assert!(
+        !network.is_ready(2),
+        "a node advertising loopback should not be ready"
+    );
     ip(2, "addr add 10.77.0.2/24 dev eth0\n");
     network.wait_for_second_node_at("10.77.0.2");
     ip(2, "addr flush dev eth0\n");
@@ -366,7 +369,7 @@ fn ipv4_bind_on_ipv6_only_host_warns() {
     variables.retain(|(name, _)| *name != "ZEEBE_BROKER_NETWORK_HOST");
     let mut node = network.phalanx(1, &["broker"], &variables);
     let node = ChildProcess::spawn("node", &mut node, fixture.directory());
-    wait_until("it warns", TIMEOUT, || {
+    wait_until("the node warns", TIMEOUT, || {
         let log = node.stderr();
         let is_reported = log
             .lines()
@@ -507,7 +510,7 @@ fn advertising_loopback_to_remote_contact_point_warns() {
     variables.retain(|(name, _)| *name != contact.0);
     variables.push(contact);
     let broker = fixture.start_with_env(0, &variables);
-    wait_until("it warns", TIMEOUT, || {
+    wait_until("the node warns", TIMEOUT, || {
         let log = broker.process.stderr();
         let is_named = log
             .lines()

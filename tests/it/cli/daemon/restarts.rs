@@ -200,9 +200,11 @@ fn unresolvable_contact_point_does_not_block_readiness() {
         let head = request(fixture.admin_port(0), "GET", path).map(|(head, _)| head);
         head.map_or_else(|error| error, |head| head[9..12].to_owned())
     };
-    wait_until("it is ready", TIMEOUT, || match status("/ready").as_str() {
-        "204" => Ok(()),
-        other => Err(other.to_owned()),
+    wait_until("the node is ready", TIMEOUT, || {
+        match status("/ready").as_str() {
+            "204" => Ok(()),
+            other => Err(other.to_owned()),
+        }
     });
     assert_eq!(
         (status("/startup"), status("/health")),
@@ -231,7 +233,7 @@ fn seen_by_all(
     wait_until(&what, TIMEOUT, || {
         brokers.iter().try_for_each(|broker| {
             let states = broker.states()?;
-            let state = states.get(&member.to_string()).ok_or("not there")?;
+            let state = states.get(&member.to_string()).ok_or("member not listed")?;
             let is_wanted = wanted.contains(&state.as_str());
             is_wanted.then_some(()).ok_or_else(|| format!("{states:?}"))
         })

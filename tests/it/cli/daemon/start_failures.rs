@@ -241,7 +241,10 @@ fn startup_errors_name_setting_and_remedy() {
             assert_eq!(check.status.code(), Some(2), "{setting}={value}: {text}");
             let is_named = |error: &str| error.contains(&variable);
             let mut errors = text.split("error: ").skip(1);
-            assert!(errors.any(is_named), "{setting}={value}: {text}");
+            assert!(
+                errors.any(is_named),
+                "an error should name the setting for {setting}={value}: {text}"
+            );
         }
     }
 }

@@ -34,7 +34,7 @@ fn daemon_reloads_certificates_on_request() {
 
     replace_files(&files[0], &issue(&fixture, &ca, 0, "second"));
     brokers[0].signal("HUP");
-    wait_until("the log reports it", TIMEOUT, || {
+    wait_until("the reload's outcome is logged", TIMEOUT, || {
         let log = brokers[0].process.stderr();
         if log.contains("the certificate files are loaded") && log.contains("second-0") {
             Ok(())
@@ -75,7 +75,7 @@ fn daemon_reloads_certificates_on_request() {
     let (_, metrics) = request(fixture.admin_port(0), "GET", "/metrics").unwrap();
     for whose in ["own", "soonest"] {
         let line = format!("phalanx_certificate_expiry_seconds{{certificate=\"{whose}\"}} ");
-        assert!(metrics.contains(&line), "{metrics}");
+        assert!(metrics.contains(&line), "expected {line:?} in:\n{metrics}");
     }
     let (head, body) = request(fixture.admin_port(0), "GET", "/connections").unwrap();
     assert!(head.starts_with("HTTP/1.0 200"), "{head}");
@@ -233,7 +233,7 @@ fn reload_logs_each_failure_and_recovery() {
             let staged = files.chain.with_extension("new");
             fs::write(&staged, chain).unwrap();
             fs::rename(&staged, &files.chain).unwrap();
-            wait_until("the log reports it", TIMEOUT, || {
+            wait_until("the reload's outcome is logged", TIMEOUT, || {
                 let log = broker.process.stderr();
                 if log.matches(text).count() == times {
                     Ok(())
@@ -266,12 +266,16 @@ fn reload_applies_changed_tokens() {
     let is_accepted =
         |token| get_members(token).is_ok_and(|(head, _)| head.starts_with("HTTP/1.0 200"));
     let expect = |expected: [bool; 2]| {
-        wait_until(&format!("{expected:?} are taken"), TIMEOUT, || {
-            let accepted = [OLD, NEW].map(is_accepted);
-            (accepted == expected)
-                .then_some(())
-                .ok_or_else(|| format!("{accepted:?}"))
-        });
+        wait_until(
+            &format!("token acceptance is {expected:?}"),
+            TIMEOUT,
+            || {
+                let accepted = [OLD, NEW].map(is_accepted);
+                (accepted == expected)
+                    .then_some(())
+                    .ok_or_else(|| format!("{accepted:?}"))
+            },
+        );
     };
     expect([true, false]);
     write(&format!("{OLD}\n{NEW}\n"));

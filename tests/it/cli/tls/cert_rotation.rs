@@ -175,7 +175,7 @@ fn daemon_restarted_during_ca_rotation_rejoins() {
     secret.replace(&[0, 1, 2], &old, ChainFile::WithCa);
     let mut brokers = secret.start_cluster();
     secret.replace(&[0, 1], &new, ChainFile::WithCa);
-    wait_until("they wait for the last one", TIMEOUT, || {
+    wait_until("brokers 0 and 1 wait for broker 2", TIMEOUT, || {
         brokers[..2].iter().try_for_each(|broker| {
             let seen = broker.get("/certificates")?;
             if seen["next"]["distrusted_by"][0]["member"] == "2" {
@@ -208,7 +208,7 @@ fn reload_with_no_overlap_flag_distrusts_old_ca() {
     secret.replace(&[0, 1], &new, ChainFile::WithCa);
     let with_intruder = alive([0, 1, 2]);
     for broker in &brokers[..2] {
-        wait_until("it waits for the intruder", TIMEOUT, || {
+        wait_until("the node waits for the intruder", TIMEOUT, || {
             let seen = broker.get("/certificates")?;
             if seen["next"]["distrusted_by"][0]["member"] == "2" {
                 Ok(())

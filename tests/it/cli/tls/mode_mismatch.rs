@@ -124,7 +124,7 @@ fn retrying_joiner_logs_remedy_once() {
             .map(str::to_owned)
             .collect::<Vec<_>>()
     };
-    wait_until("it has tried again", TIMEOUT, || {
+    wait_until("the joiner retries", TIMEOUT, || {
         (lines().len() > 1)
             .then_some(())
             .ok_or_else(|| outside.process.stderr())
@@ -224,7 +224,7 @@ fn missing_ca_is_reported_at_both_ends() {
             "the final error should contain {words:?}: {log}"
         );
     }
-    wait_until("the contact point logs it too", TIMEOUT, || {
+    wait_until("the contact point logs the refusal", TIMEOUT, || {
         let log = contact.process.stderr();
         let is_logged =
             log.contains("UnknownIssuer") && log.contains("does not trust C=AU, O=Widgits");
@@ -232,7 +232,7 @@ fn missing_ca_is_reported_at_both_ends() {
     });
     for log in [log, contact.process.stderr()] {
         let warning = "this node does not trust its own issuer, C=AU, O=Widgits";
-        assert!(log.contains(warning), "{log}");
+        assert!(log.contains(warning), "expected {warning:?} in: {log}");
     }
 }
 
@@ -280,5 +280,5 @@ fn certificate_without_advertised_name_warns() {
         .wait_for_stderr("set advertisedHost to a name");
     let words = "nodes with the same settings will refuse this node: CN=node-0 is reached as \
         127.0.0.9";
-    assert!(log.contains(words), "{log}");
+    assert!(log.contains(words), "expected {words:?} in: {log}");
 }

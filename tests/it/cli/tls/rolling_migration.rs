@@ -139,7 +139,7 @@ fn rolling_update_to_plaintext_needs_explicit_setting() {
     brokers[2].signal("TERM");
     brokers[2].wait();
     brokers[2] = start(&fixture, 2, &BrokerSecurity::Plain, &[]);
-    wait_until("it is refused twice by both", TIMEOUT, || {
+    wait_until("both peers refuse broker 2 twice", TIMEOUT, || {
         brokers[2].states()?;
         match brokers[2].refusals("SecurityMismatch") {
             4.. => Ok(()),

@@ -83,7 +83,11 @@ pub(super) fn assert_tls(capture: &PacketCapture) {
     let prefixes = stream_prefixes(capture);
     // Both joiners dial their contact point and are dialed back, and each pair has a messaging
     // connection. That makes seven connections with two directions each.
-    assert!(prefixes.len() >= 14, "{:?}", capture.streams);
+    assert!(
+        prefixes.len() >= 14,
+        "expected at least 14 streams: {:?}",
+        capture.streams
+    );
     for head in prefixes {
         assert!(
             head.starts_with(&TLS_HANDSHAKE),
