@@ -1,243 +1,99 @@
-//! A distributed in-memory cache.
+//! A cache that shards its keys across the cluster.
 //!
-//! Each key is stored on the member that owns it, but any member can serve a request for any key.
-//! Members can join and leave at any time without losing writes:
+//! Any member can look up any key, and forwards the lookup to the key's owner, so each value is
+//! normally computed and stored only once. When a member leaves, only its own keys move.
 //!
-//! * A new member waits until the whole cluster knows about it, and then for its keys to be handed
-//!   over.
-//! * A departing member drains first, which stops it from accepting writes, and then hands over its
-//!   keys.
+//! Members can disagree about a key's owner while the cluster is changing. Since the values here
+//! never change, the worst outcome is that one is computed twice.
 //!
-//! Failures do lose data:
-//!
-//! * A member's keys are lost if it crashes. To add replication, use `LiveView::owners` to choose
-//!   the replicas.
-//! * The cache is cleared when a member returns after a partition, pause or crash, because its keys
-//!   may have had two owners and there is no telling which value is newer. This relies on a member
-//!   that saw it disappear, so stale values survive if all of those members have since left.
+//! Run with `cargo run --example cache`.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::collections::HashMap;
+use std::error::Error;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use phalanx::MessageError::{NoHandler, NotAMember, Refused};
-use phalanx::RefusalCode::Leaving;
-use phalanx::members::LiveChange;
-use phalanx::{HandlerError, LiveMember, LiveView, Member, MemberId, Node, Request};
-use tokio::sync::Mutex;
-use tokio::time::{sleep, timeout};
+use phalanx::{MemberId, Node, NodeBuilder, StartError};
 
-type BoxError = Box<dyn std::error::Error + Send + Sync>;
+const LEAVE_TIMEOUT: Duration = Duration::from_secs(5);
 
-const TIMEOUT: Duration = Duration::from_secs(10);
-/// Long enough for a member that starts during a partition, which has to wait until the partition
-/// heals or the other side is declared dead.
-const JOIN_TIMEOUT: Duration = Duration::from_secs(60);
-/// The delay between retries, which are needed because members' views can briefly disagree.
-const RETRY_DELAY: Duration = Duration::from_millis(5);
+#[tokio::main]
+async fn main() -> Result<(), Box<dyn Error>> {
+    let builder = |id| Node::builder().member_id(id).bind("127.0.0.1:0");
+    let one = Cache::start(builder("1")).await?;
+    let two = Cache::start(builder("2").contact_point(one.node.addr())).await?;
+    for cache in [&one, &two] {
+        cache.node.wait_until(|live| live.len() == 2).await?;
+    }
 
-#[cfg(test)]
-thread_local! {
-    /// Reintroduces the bug from the chaos test tutorial, so a test can check that it gets caught.
-    pub(crate) static HAS_BUG: std::cell::Cell<bool> = const { std::cell::Cell::new(false) };
+    // The second member's lookups find the values already cached.
+    for cache in [&one, &two] {
+        for key in ["apple", "pear"] {
+            let value = cache.get(key).await?;
+            println!("member {} got {value}", cache.node.id());
+        }
+    }
+
+    two.node.leave(LEAVE_TIMEOUT).await;
+    println!("member 2 left");
+    for key in ["apple", "pear"] {
+        println!("member 1 got {}", one.get(key).await?);
+    }
+
+    one.node.leave(LEAVE_TIMEOUT).await;
+    Ok(())
 }
 
-pub(crate) struct Cache {
+/// One member's handle to the cluster-wide cache.
+struct Cache {
     node: Node,
-    entries: Mutex<BTreeMap<String, String>>,
 }
 
 impl Cache {
-    pub(crate) async fn join(node: Node) -> Result<Arc<Self>, BoxError> {
-        node.ready().await?;
-        let version = node.set_metadata("cache", "here").await?;
-        node.wait_metadata_propagated(version, JOIN_TIMEOUT).await?;
-        // Wait for every member's metadata, or this node would claim keys that belong to them.
-        let is_missing = |member: &Member| {
-            member.state().is_live()
-                && !member.is_leaving()
-                && node.live().get(member.id()).is_none()
-        };
-        while node.members().iter().any(is_missing) {
-            sleep(RETRY_DELAY).await;
-        }
-        let messenger = node.messenger();
-        let entries = Mutex::default();
-        let cache = Arc::new(Self { node, entries });
-        let handle = |subject| messenger.handle_with(subject, cache.clone(), Self::handle_request);
-        handle("hand over").forever();
-        handle("take").forever();
-        handle("clear").forever();
-        cache
-            .request_others("hand over", &LiveView::default())
-            .await;
-        handle("access").forever();
-        #[cfg(test)]
-        if HAS_BUG.get() {
-            return Ok(cache);
-        }
-        tokio::spawn(cache.clone().clear_after_returns());
-        Ok(cache)
+    /// Starts a node that serves its share of the keys.
+    async fn start(builder: NodeBuilder) -> Result<Self, StartError> {
+        // Register the handler before joining, since lookups can arrive immediately afterwards.
+        let (node, ()) = builder.start_with(Shard::serve).await?;
+        Ok(Self { node })
     }
 
-    pub(crate) async fn leave(self: Arc<Self>) {
-        self.node.drain(TIMEOUT).await;
-        self.clone().hand_over().await;
-        self.node.leave(TIMEOUT).await;
-    }
-
-    /// Returns a key's value, or an empty string if it isn't set. If `new` is given, it is stored
-    /// first.
-    pub(crate) async fn access(&self, key: &str, new: Option<&str>) -> Result<String, BoxError> {
-        let messenger = self.node.messenger();
-        let payload = serde_json::to_vec(&(key, new))?;
-        loop {
-            let live = self.live();
-            let owner = live.owner(key).ok_or("no cache is left")?.id();
-            match messenger.request(owner, "access", payload.clone()).await {
-                Ok(value) => return Ok(String::from_utf8(value.into())?),
-                Err(_) => sleep(RETRY_DELAY).await,
-            }
-        }
-    }
-
-    async fn handle_request(self: Arc<Self>, request: Request) -> Result<String, HandlerError> {
-        let payload = request.payload();
-        match request.subject() {
-            "access" => return self.handle_access(serde_json::from_slice(payload)?).await,
-            "clear" => self.entries.lock().await.clear(),
-            "take" => {
-                self.handle_transfer(serde_json::from_slice(payload)?)
-                    .await?
-            }
-            // Spawn a task so that the handover continues even if the caller cancels its request.
-            _ => tokio::spawn(self.hand_over()).await?,
-        }
-        Ok(String::new())
-    }
-
-    async fn handle_access(
-        &self,
-        (key, new): (String, Option<String>),
-    ) -> Result<String, HandlerError> {
-        let live = self.live();
-        if !self.entries.lock().await.contains_key(&key) {
-            // The key may still be on a draining member.
-            self.request_others("hand over", &live).await;
-        }
-        let mut entries = self.entries.lock().await;
-        if !self.owns(&key) || live != self.live() {
-            return Err("the members have changed".into());
-        }
-        entries.extend(new.map(|new| (key.clone(), new)));
-        Ok(entries.get(&key).cloned().unwrap_or_default())
-    }
-
-    async fn handle_transfer(&self, entries: BTreeMap<String, String>) -> Result<(), HandlerError> {
-        // The timeout avoids a deadlock when two members hand over keys to each other.
-        let mut local = timeout(RETRY_DELAY * 2, self.entries.lock()).await?;
-        if !entries.keys().all(|key| self.owns(key)) {
-            return Err("another member owns them".into());
-        }
-        local.extend(entries);
-        Ok(())
-    }
-
-    fn live(&self) -> LiveView {
+    /// Fetches a value from the key's owner, which may be this member.
+    async fn get(&self, key: &str) -> Result<String, Box<dyn Error>> {
         let live = self.node.live();
-        live.filter(|member| member.get("cache").is_some())
-    }
-
-    fn owns(&self, key: &str) -> bool {
-        self.live().owner(key).map(LiveMember::id) == Some(self.node.id())
-    }
-
-    /// Clears the cache whenever a member comes back after disappearing without draining.
-    async fn clear_after_returns(self: Arc<Self>) {
-        let mut views = self.node.watch();
-        let mut before = self.live();
-        let mut lost = BTreeSet::new();
-        let is_active = |id: &MemberId| {
-            let member = self.node.member(id);
-            member.is_none_or(|member| !member.is_leaving())
-        };
-        while views.changed().await.is_ok() {
-            let live = self.live();
-            let mut has_returned = false;
-            for change in live.changes_since(&before) {
-                match change {
-                    LiveChange::Removed(gone) if is_active(gone.id()) => {
-                        lost.insert(gone.id().clone());
-                    }
-                    LiveChange::Added(member) => has_returned |= lost.remove(member.id()),
-                    _ => {}
-                }
-            }
-            if has_returned {
-                tokio::spawn(self.clone().clear());
-            }
-            before = live;
-        }
-    }
-
-    async fn clear(self: Arc<Self>) {
-        self.entries.lock().await.clear();
-        self.request_others("clear", &LiveView::default()).await;
-    }
-
-    /// Sends a request to every other member not in `except`, retrying until all of them have
-    /// handled it.
-    async fn request_others(&self, subject: &str, except: &LiveView) {
-        let is_target = |member: &&Member| except.get(member.id()).is_none();
-        // A member that is leaving has already handed over its keys.
-        let is_done = |reply: &_| {
-            matches!(
-                reply,
-                Ok(_) | Err(NoHandler | NotAMember | Refused { code: Leaving, .. })
-            )
-        };
-        loop {
-            let messenger = self.node.messenger();
-            let members = self.node.members();
-            let targets = members.iter().skip(1).filter(is_target).map(Member::id);
-            let replies = messenger.request_all(targets, subject, "").await;
-            if replies.iter().all(|(_, reply)| is_done(reply)) {
-                return;
-            }
-            sleep(RETRY_DELAY).await;
-        }
-    }
-
-    async fn hand_over(self: Arc<Self>) {
+        let owner = live.owner(key).ok_or("no live members")?;
         let messenger = self.node.messenger();
-        let own = self.node.local();
-        loop {
-            let mut entries = self.entries.lock().await;
-            let live = self.live();
-            let owner = |key: &String| live.owner(key).map(LiveMember::id);
-            let Some(to) = entries.keys().filter_map(owner).find(|id| *id != own.id()) else {
-                return;
-            };
-            let mut moving = entries.clone();
-            moving.retain(|key, _| owner(key) == Some(to));
-            let payload = serde_json::to_vec(&moving).expect("texts are valid JSON");
-            match messenger.request(to, "take", payload).await {
-                Ok(_) => entries.retain(|key, _| !moving.contains_key(key)),
-                Err(_) => sleep(RETRY_DELAY).await,
-            }
-        }
+        let value = messenger.request(owner.id(), "get", key.to_owned()).await?;
+        Ok(String::from_utf8(value.into())?)
     }
 }
 
-#[tokio::main]
-#[allow(dead_code, reason = "a test uses the rest")]
-async fn main() -> Result<(), BoxError> {
-    let node = |id| Node::builder().member_id(id).bind("127.0.0.1:0");
-    let one = Cache::join(node("1").start().await?).await?;
-    one.access("apple", Some("red")).await?;
-    let two = node("2").contact_point(one.node.addr());
-    let two = Cache::join(two.start().await?).await?;
-    one.leave().await;
-    println!("the apple is {}", two.access("apple", None).await?);
-    Ok(())
+/// The entries stored on one member. A real cache would also evict them.
+struct Shard {
+    member: MemberId,
+    entries: Mutex<HashMap<String, String>>,
+}
+
+impl Shard {
+    /// Answers `get` requests for as long as the node runs.
+    fn serve(node: &Node) {
+        let shard = Arc::new(Self {
+            member: node.id().clone(),
+            entries: Mutex::default(),
+        });
+        node.messenger()
+            .handle_with("get", shard, async |shard, request| {
+                let key = str::from_utf8(request.payload())?;
+                Ok(shard.get_or_compute(key))
+            })
+            .forever();
+    }
+
+    fn get_or_compute(&self, key: &str) -> String {
+        let mut entries = self.entries.lock().expect("lock should not be poisoned");
+        let value = entries.entry(key.to_owned()).or_insert_with(|| {
+            println!("cache miss for {key} on member {}", self.member);
+            key.to_uppercase()
+        });
+        value.clone()
+    }
 }

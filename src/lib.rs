@@ -76,8 +76,8 @@
 //!
 //! The whole protocol is a single state machine, `phalanx_protocol::membership::Membership`, which
 //! never touches a clock, a socket or a source of randomness. It lives in the `phalanx-protocol`
-//! package, which doesn't depend on tokio. See `examples/bring_your_own_loop.rs` for how to drive
-//! it.
+//! package, which doesn't depend on tokio. See `tests/it/api/custom_event_loop.rs` for how to
+//! drive it.
 //!
 //! # Finding your way around
 //!

@@ -1,9 +1,10 @@
 //! Tests the library's public API using in-process nodes.
 
-mod cache_example;
 mod cert_rotation;
+mod chaos_tutorial;
 mod cluster;
 mod config;
+mod custom_event_loop;
 mod embedded;
 mod events;
 mod live_view;

@@ -1,113 +1,111 @@
-//! Tests that the book's Rust snippets are excerpts from the programs in `examples/`, and that
-//! those programs work.
-//!
-//! Programs that open loopback sockets or measure time are run unmodified, and therefore in real
-//! time.
+//! Tests that the programs in `examples/` behave as documented, and that the book's Rust snippets
+//! are excerpts from code that we run.
 
 use std::fs;
-use std::time::Duration;
+use std::path::{Path, PathBuf};
 
-use phalanx::simulation::{self, FaultEffect, FaultRule, Latency};
-use phalanx::testing;
-use phalanx_test_support::{repository, seeds};
-use tokio::time::Instant;
+use phalanx_test_support::repository;
+use tempfile::TempDir;
 
-use super::page::{MarkdownPage, pages};
+use super::page::pages;
+use crate::support::{ChildProcess, TIMEOUT, cargo};
 
-#[path = "../../../examples/discovery.rs"]
-#[expect(dead_code, reason = "the test calls `run`")]
-mod discovery;
-#[path = "../../../examples/grpc.rs"]
-#[expect(dead_code, reason = "the test calls `run`")]
-mod grpc;
-#[path = "../../../examples/http.rs"]
-#[expect(dead_code, reason = "the test calls `run`")]
-mod http;
+/// The files that the book quotes, besides the single-file examples.
+const QUOTED_FILES: [&str; 4] = [
+    "examples/replicated_kv/src/leader_job.rs",
+    "src/simulation/tests/api/shard_leases.rs",
+    "tests/it/api/chaos_tutorial/cache.rs",
+    "tests/it/api/chaos_tutorial/mod.rs",
+];
 
-/// The book only shows excerpts from this program, but the test runs all of it.
-#[path = "../../../examples/messages.rs"]
-mod messages;
-#[path = "../../../examples/shards.rs"]
-mod shards;
+fn example_files() -> impl Iterator<Item = PathBuf> {
+    fs::read_dir(repository().join("examples"))
+        .unwrap()
+        .map(|entry| entry.unwrap().path())
+        .filter(|path| path.extension().is_some_and(|extension| extension == "rs"))
+}
 
-#[tokio::test]
-async fn messages_example_runs_as_documented() {
-    let program =
-        without_whitespace(&fs::read_to_string(repository().join("examples/messages.rs")).unwrap());
-    let page = MarkdownPage::open("docs/howto/messages.md");
-    let (text, _) = page.text.split_once("\n## HTTP and gRPC\n").unwrap();
-    let shown: Vec<_> = text.split("```rust").skip(1).collect();
-    assert_eq!(shown.len(), 6);
-    for block in shown {
-        let block = block.split("```").next().unwrap();
-        assert!(
-            program.contains(&without_whitespace(block)),
-            "not in the program: {block}"
-        );
+fn example_names() -> impl Iterator<Item = String> {
+    example_files().map(|path| path.file_stem().unwrap().to_str().unwrap().to_owned())
+}
+
+fn spawn_example(name: &str, directory: &Path) -> ChildProcess {
+    // Build first, so that compiling doesn't count towards any timeout.
+    let args = ["--quiet", "--example", name];
+    let build = cargo("build").args(args).output().unwrap();
+    assert!(build.status.success(), "{build:?}");
+    ChildProcess::spawn(name, cargo("run").args(args), directory)
+}
+
+/// Returns the lines that the book shows below an example's command.
+fn documented_output(name: &str) -> Option<Vec<String>> {
+    let command = format!("cargo run --example {name}");
+    pages().iter().find_map(|page| {
+        let blocks = page.blocks();
+        let pair = blocks.windows(2).find(|pair| pair[0].lines == [&command])?;
+        Some(pair[1].lines.iter().map(ToString::to_string).collect())
+    })
+}
+
+#[test]
+fn readme_gives_command_for_every_example() {
+    let readme = fs::read_to_string(repository().join("examples/README.md")).unwrap();
+    for name in example_names() {
+        let command = format!("cargo run --example {name}");
+        assert!(readme.contains(&command), "`{command}` should be listed");
     }
-    let output = messages::run().await.unwrap();
-    let failed = "the handler failed: invalid digit found in string";
-    assert_eq!(
-        output,
-        ["42, dear 1", failed, "it rains", "3 lines", "the sum is 6"]
-    );
-}
-
-#[tokio::test]
-async fn discovery_example_prints_documented_output() {
-    let page = MarkdownPage::open("docs/howto/metadata.md");
-    let blocks = page.blocks();
-    let shown = blocks.iter().find(|block| block.info == "console").unwrap();
-    assert_eq!(discovery::run().await.unwrap(), shown.lines);
-}
-
-#[tokio::test]
-async fn http_and_grpc_route_by_member_id() {
-    let nodes = testing::cluster(2).await;
-    assert_eq!(http::run(&nodes).await.unwrap(), "hello, member 2");
-    assert_eq!(grpc::run(&nodes).await.unwrap(), "Serving");
 }
 
 #[test]
-fn http_and_grpc_work_on_simulated_network() {
-    simulation::for_each_seed([1], async |network| {
-        let slow = FaultEffect::Delay(Latency::constant(Duration::from_millis(50)));
-        let nodes = [
-            network.node(1).start().await?,
-            network.node(2).start().await?,
-        ];
-        nodes[1].wait_until(|live| live.len() == 2).await?;
-        network.add_rule(FaultRule::everywhere(None, slow));
-        let began = Instant::now();
-        assert_eq!(http::run(&nodes).await?, "hello, member 2");
-        assert_eq!(grpc::run(&nodes).await?, "Serving");
-        assert!(began.elapsed() > Duration::from_millis(200));
-        Ok(())
-    });
+#[ignore = "slow; run by `.ci/run examples`"]
+fn examples_print_documented_output() {
+    let directory = TempDir::new().unwrap();
+    let tested_separately = ["embed", "follow", "metrics"];
+    for name in example_names().filter(|name| !tested_separately.contains(&name.as_str())) {
+        let mut expected = documented_output(&name)
+            .unwrap_or_else(|| panic!("the book should show the output of `{name}`"));
+        let mut example = spawn_example(&name, directory.path());
+        assert!(example.wait(TIMEOUT).success(), "`{name}` should succeed");
+        let output = String::from_utf8(example.stdout()).unwrap();
+        // Handlers on different nodes may print in either order.
+        let mut lines: Vec<_> = output.lines().collect();
+        lines.sort_unstable();
+        expected.sort_unstable();
+        assert_eq!(lines, expected, "output of `{name}`");
+    }
 }
 
-/// `.ci/run extended` runs this with 200 seeds, and also checks that it catches a known bug.
-#[ignore = "takes seconds without --release"]
+#[cfg(unix)]
 #[test]
-fn shard_never_has_two_owners() {
-    simulation::for_each_seed(seeds(1..=3), async |network| {
-        shards::test(network, shards::Variant::Correct).await
+#[ignore = "slow; run by `.ci/run examples`"]
+fn metrics_example_serves_printed_urls() {
+    use crate::cli::fixture::request;
+    use crate::support::wait_until;
+
+    let directory = TempDir::new().unwrap();
+    let mut example = spawn_example("metrics", directory.path());
+    let url = regex_lite::Regex::new(r"http://127.0.0.1:(\d+)(/.*)\n").unwrap();
+    let [dashboard, metrics] = wait_until("both URLs respond", TIMEOUT, || {
+        let output = String::from_utf8(example.stdout()).unwrap();
+        let mut bodies = Vec::new();
+        for url in url.captures_iter(&output) {
+            let (_, body) = request(url[1].parse().unwrap(), "GET", &url[2])?;
+            bodies.push(body);
+        }
+        <[String; 2]>::try_from(bodies).map_err(|_| output)
     });
+    assert!(dashboard.contains("<title>"), "{dashboard}");
+    for name in ["shop_orders_total", "phalanx_members"] {
+        assert!(metrics.contains(name), "{name} is missing from:\n{metrics}");
+    }
+    example.signal("INT");
+    assert_eq!(example.wait(TIMEOUT).code(), Some(0));
 }
 
 #[test]
 fn book_snippets_match_example_sources() {
-    let programs: Vec<String> = fs::read_dir(repository().join("examples"))
-        .unwrap()
-        .map(|entry| entry.unwrap().path())
-        .filter(|path| path.extension().is_some_and(|extension| extension == "rs"))
-        .chain(
-            [
-                "tests/it/api/cache_example.rs",
-                "examples/replicated_kv/src/leader_job.rs",
-            ]
-            .map(|path| repository().join(path)),
-        )
+    let programs: Vec<String> = example_files()
+        .chain(QUOTED_FILES.map(|path| repository().join(path)))
         .map(|path| without_whitespace(&fs::read_to_string(path).unwrap()))
         .collect();
     let mut count = 0;
@@ -117,11 +115,15 @@ fn book_snippets_match_example_sources() {
         for block in blocks.iter().filter(|block| block.info == "rust") {
             let shown = without_whitespace(&block.lines.concat());
             let is_there = programs.iter().any(|program| program.contains(&shown));
-            assert!(is_there, "{}:{}: in no program", page.file, block.line);
+            assert!(
+                is_there,
+                "{}:{}: the snippet should be an excerpt from a tested program",
+                page.file, block.line
+            );
             count += 1;
         }
     }
-    assert!(count > 5, "{count} programs");
+    assert!(count > 5, "found only {count} snippets");
 }
 
 fn without_whitespace(text: &str) -> String {

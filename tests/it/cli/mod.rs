@@ -4,5 +4,5 @@
 mod admin;
 mod commands;
 mod daemon;
-mod fixture;
+pub(crate) mod fixture;
 mod tls;

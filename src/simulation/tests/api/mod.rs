@@ -5,4 +5,5 @@ mod diagnosis;
 mod fanout;
 mod following_members;
 mod leave;
+mod shard_leases;
 mod upgrade;

@@ -5,17 +5,14 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use phalanx::{HandlerError, IncomingStream, Request};
+use phalanx::admin::{AdminConfig, AdminServer};
+use phalanx::{HandlerError, IncomingStream, Node, Request};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::sync::Semaphore;
 
 use super::fixture::{NodeFixture, TIMEOUT, id, open, send_request, wait_converged, with_timeout};
 use crate::support::node_tests;
-
-/// The example shown in the book.
-#[path = "../../../../examples/metrics.rs"]
-mod metrics_example;
 
 node_tests!(Sockets, [plaintext]: application_registry_includes_node_metrics);
 over_all_transports!(Sockets: messaging_metrics_track_calls_and_bytes);
@@ -24,18 +21,22 @@ async fn application_registry_includes_node_metrics(fixture: NodeFixture) {
     let node = fixture.start("1", None).await;
     let registry = prometheus::Registry::new();
     registry.register(Box::new(node.collector())).unwrap();
-    let addr = metrics_example::serve(registry).await.unwrap();
-    assert_eq!(
-        metric(addr, "phalanx_members{member=\"1\",state=\"alive\"}").await,
-        1.0
-    );
+    let encoder = prometheus::TextEncoder::new();
+    let text = encoder.encode_to_string(&registry.gather()).unwrap();
+    let expected = "phalanx_members{member=\"1\",state=\"alive\"} 1\n";
+    assert!(text.contains(expected), "{text}");
 }
 
 async fn messaging_metrics_track_calls_and_bytes(fixture: NodeFixture) {
     let two = fixture.start("2", None).await;
     fixture.issue("1");
     let one = fixture.builder("1").contact_point(two.addr());
-    let (one, admin_addr) = metrics_example::start_with_admin(one).await.unwrap();
+    let mut config = AdminConfig::default();
+    config.port = Some(0);
+    let admin = AdminServer::bind(&config).await.unwrap();
+    let admin_addr = admin.addr().unwrap();
+    let (one, events) = one.start_with(Node::events).await.unwrap();
+    tokio::spawn(admin.serve(one.clone(), events));
     wait_converged(&[&one, &two]).await;
     let value = async |name| metric(admin_addr, name).await;
     let [count, sum] =

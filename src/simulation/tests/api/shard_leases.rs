@@ -1,57 +1,43 @@
-//! Distributes twelve shards across five nodes using leases.
+//! Tests an application that uses leases to distribute twelve shards across five nodes.
 //!
 //! Each shard has at most one owner at a time, and work continues as long as a majority of the
 //! nodes can reach each other. An isolated node learns from its quorum status that it should stop.
-//!
-//! When run without arguments, the example tests itself on a simulated network, putting the cluster
-//! through a pause and a partition for each of many seeds. It first runs a deliberately buggy
-//! variant to show that the test catches the bug.
-//!
-//! ```sh
-//! cargo run --example shards
-//! ```
-//!
-//! Pass a number from 1 to 5 to run a real node instead. Try starting all five and then stopping
-//! some of them:
-//!
-//! ```sh
-//! for node in 1 2 3 4 5; do cargo run --example shards -- $node & done
-//! ```
+//! The book quotes this code in `docs/howto/quorum.md`.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::error::Error;
 use std::ops::RangeInclusive;
-use std::panic::catch_unwind;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use phalanx::simulation::{self, FaultEffect, FaultRule, Latency, Testbed};
-use phalanx::{LiveMember, MemberId, Node, NodeStopped, QuorumStatus, Request, StartError};
 use tokio::time::{Instant, sleep};
 
-type BoxError = Box<dyn Error + Send + Sync>;
+use crate::tests::{TestResult, secs};
+use crate::{FaultEffect, FaultRule, Latency, Testbed, for_each_seed};
+use phalanx_gossip::member::MemberId;
+use phalanx_node::{Node, NodeStopped, Request, StartError};
+use phalanx_protocol::membership::{LiveMember, QuorumStatus};
+use phalanx_test_support::seeds;
 
-pub(crate) const SHARDS: u8 = 12;
+const SHARDS: u8 = 12;
 /// The cluster size, which every node must know in order to recognise a majority.
-pub(crate) const NODES: u16 = 5;
+const NODES: u16 = 5;
 /// How long a lease lasts unless it is renewed.
 const LEASE: Duration = Duration::from_secs(3);
 const RENEW_INTERVAL: Duration = Duration::from_millis(500);
 /// How long a job's previous owner may take to notice that it has lost the job.
 const TAKEOVER_DELAY: Duration = Duration::from_secs(5);
-#[allow(dead_code, reason = "a test tries fewer")]
 const SEEDS: RangeInclusive<u64> = 1..=200;
 
 /// Which version of the program to run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Variant {
+enum Variant {
     Correct,
     /// Contains a deliberate bug that lets a node treat a shard as its own for too long.
     Buggy,
 }
 
 /// Acquires shard leases for one node and grants the leases that members request from it.
-pub(crate) struct ShardWorker {
+struct ShardWorker {
     node: Node,
     variant: Variant,
     started: Instant,
@@ -63,7 +49,7 @@ pub(crate) struct ShardWorker {
 
 impl ShardWorker {
     /// Registers the lease handler and starts acquiring leases in the background.
-    pub(crate) fn join(node: Node, variant: Variant) -> Arc<Self> {
+    fn join(node: Node, variant: Variant) -> Arc<Self> {
         let messenger = node.messenger();
         let shards = Arc::new(Self {
             node,
@@ -81,7 +67,7 @@ impl ShardWorker {
 
     /// Returns the shards this node currently holds, each with the time until which its lease is
     /// guaranteed.
-    pub(crate) fn leases(&self) -> BTreeMap<u8, Instant> {
+    fn leases(&self) -> BTreeMap<u8, Instant> {
         let mut leases = self
             .leases
             .lock()
@@ -170,7 +156,7 @@ impl ShardWorker {
 }
 
 /// Runs a job on one node without a lease, which is enough if a rare duplicate run is harmless.
-async fn nightly_report(node: Node) {
+async fn nightly_report(node: Node, mut step: impl FnMut()) {
     let mut owner_since = None;
     loop {
         // After a process pause, this check fails before any work is done.
@@ -180,7 +166,7 @@ async fn nightly_report(node: Node) {
         if !has_majority || owner != Some(node.id()) {
             owner_since = None;
         } else if owner_since.get_or_insert_with(Instant::now).elapsed() >= TAKEOVER_DELAY {
-            // Do one step of the job.
+            step();
         }
         sleep(Duration::from_millis(100)).await;
     }
@@ -191,7 +177,7 @@ async fn nightly_report(node: Node) {
 /// # Errors
 ///
 /// Returns an error if a shard ever has two owners, or goes a minute without an owner.
-pub(crate) async fn test(network: Testbed, variant: Variant) -> Result<(), BoxError> {
+async fn check_leases(network: Testbed, variant: Variant) -> TestResult {
     let latency = Latency::between(Duration::from_millis(10), Duration::from_millis(40));
     network.add_rule(FaultRule::everywhere(None, FaultEffect::Delay(latency)));
     let paused = 1 + network.random(NODES.into());
@@ -231,7 +217,7 @@ async fn pause_and_partition(
     network: &Testbed,
     paused: u64,
     shards: &[Arc<ShardWorker>],
-) -> Result<(), BoxError> {
+) -> TestResult {
     expect_all_owned(shards).await?;
     sleep(Duration::from_millis(network.random(500))).await;
     network.pause(paused);
@@ -248,7 +234,7 @@ async fn pause_and_partition(
 }
 
 /// Waits until every shard is owned by one of the given nodes.
-async fn expect_all_owned(shards: &[Arc<ShardWorker>]) -> Result<(), BoxError> {
+async fn expect_all_owned(shards: &[Arc<ShardWorker>]) -> TestResult {
     for _ in 0..600 {
         let owned = shards.iter().map(|node| node.leases().len());
         if owned.sum::<usize>() == usize::from(SHARDS) {
@@ -259,43 +245,48 @@ async fn expect_all_owned(shards: &[Arc<ShardWorker>]) -> Result<(), BoxError> {
     Err("a shard has no owner for a minute".into())
 }
 
-/// Runs a real node, printing its shards whenever they change.
-#[allow(dead_code, reason = "a test runs nodes of its own")]
-#[tokio::main]
-async fn run(number: u16) -> Result<(), BoxError> {
-    let addr = |number| format!("127.0.0.1:{}", 26_500 + number);
-    let node = Node::builder()
-        .member_id(number)
-        .bind(addr(number))
-        .contact_points((1..=NODES).map(addr))
-        .voters(1..=NODES)
-        .start()
-        .await?;
-    tokio::spawn(nightly_report(node.clone()));
-    let shards = ShardWorker::join(node, Variant::Correct);
-    let mut shown = Vec::new();
-    loop {
-        let leases: Vec<u8> = shards.leases().into_keys().collect();
-        if leases != shown {
-            println!("node {number} holds {leases:?}");
-            shown = leases;
-        }
-        sleep(Duration::from_millis(100)).await;
-    }
+#[test]
+#[ignore = "takes seconds without --release"]
+fn shard_never_has_two_owners() {
+    for_each_seed(seeds(SEEDS), async |network| {
+        check_leases(network, Variant::Correct).await
+    });
 }
 
-#[allow(dead_code, reason = "a test runs the rest")]
-fn main() -> Result<(), BoxError> {
-    if let Some(number) = std::env::args().nth(1) {
-        return run(number.parse()?);
-    }
-    let with_bug =
-        || simulation::for_each_seed(SEEDS, async |network| test(network, Variant::Buggy).await);
-    if catch_unwind(with_bug).is_ok() {
-        return Err("the test does not find the bug".into());
-    }
-    println!("With the bug, the test fails as it should.");
-    simulation::for_each_seed(SEEDS, async |network| test(network, Variant::Correct).await);
-    println!("Without the bug, all seeds pass.");
-    Ok(())
+#[test]
+#[ignore = "takes seconds without --release"]
+#[should_panic(expected = "has two owners")]
+fn lease_timed_from_reply_is_caught() {
+    for_each_seed(SEEDS, async |network| {
+        check_leases(network, Variant::Buggy).await
+    });
+}
+
+#[test]
+fn job_moves_to_majority_and_back() {
+    for_each_seed(seeds(1..=10), async |network| {
+        let ids = ["1", "2", "3"];
+        let steps = Arc::new(Mutex::new(Vec::new()));
+        for id in ids {
+            let node = network.node(id).voters(ids).start().await?;
+            let steps = Arc::clone(&steps);
+            tokio::spawn(nightly_report(node, move || steps.lock().unwrap().push(id)));
+        }
+        sleep(secs(10)).await;
+        let owner = steps.lock().unwrap()[0];
+        let others: Vec<_> = ids.into_iter().filter(|id| *id != owner).collect();
+        let partition = network.partition(&[&[owner], &others]);
+        sleep(secs(20)).await;
+        network.remove_rule(partition);
+        sleep(secs(30)).await;
+
+        // If two members had run the job simultaneously, their steps would alternate.
+        let mut runners = steps.lock().unwrap().clone();
+        runners.dedup();
+        assert!(
+            matches!(runners[..], [_, _, last] if last == owner),
+            "the job should move away once and come back once: {runners:?}"
+        );
+        Ok(())
+    });
 }

@@ -1,7 +1,9 @@
-//! Tests the cache in `examples/cache.rs`.
+//! The book's chaos and partition tests, along with the cache that they exercise.
 //!
 //! No write may be lost while members join and leave under load, and no value may be stale once
 //! faults have healed.
+
+mod cache;
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -10,16 +12,14 @@ use std::time::Duration;
 
 use phalanx::NodeBuilder;
 use phalanx::simulation::{self, Testbed};
+use phalanx_test_support::seeds;
 use rand::{RngExt, SeedableRng};
 use rand_pcg::Pcg64;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
-#[path = "../../../examples/cache.rs"]
-mod example;
-use example::Cache;
-use phalanx_test_support::seeds;
+use cache::Cache;
 
 const KEYS: usize = 200;
 const ROUNDS: usize = 10;
@@ -187,12 +187,15 @@ fn cache_returns_no_stale_value_after_heal() {
 /// Runs `test` with the cache's bug reintroduced and returns the failure message. The message takes
 /// the test's name from the thread name.
 fn failure_without_fix(name: &str, test: fn()) -> String {
-    let thread = thread::Builder::new().name(format!("api::cache_example::{name}"));
+    let thread = thread::Builder::new().name(format!("api::chaos_tutorial::{name}"));
     let running = thread.spawn(move || {
-        example::HAS_BUG.set(true);
+        cache::HAS_BUG.set(true);
         test();
     });
-    let failure = running.unwrap().join().expect_err("the test finds the bug");
+    let failure = running
+        .unwrap()
+        .join()
+        .expect_err("the test should find the bug");
     *failure.downcast().unwrap()
 }
 
@@ -213,7 +216,7 @@ fn browser_shows_stale_value_of_chaos_tutorial() {
         "cache_returns_no_stale_value_after_heal",
         cache_returns_no_stale_value_after_heal,
     );
-    let tutorial = include_str!("../../../docs/tutorial/chaos-test.md");
+    let tutorial = include_str!("../../../../docs/tutorial/chaos-test.md");
     let shown = tutorial.split("```text\n").nth(1).unwrap();
     for line in shown.lines().take_while(|line| *line != "```") {
         let is_printed = line.split('…').all(|part| text.contains(part));

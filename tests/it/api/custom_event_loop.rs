@@ -23,7 +23,8 @@ use phalanx_protocol::membership::{
     MembershipOptions, MembershipOutput, OpenedLink,
 };
 
-fn main() -> Result<(), Box<dyn Error>> {
+#[test]
+fn members_join_and_leave_without_runtime() -> Result<(), Box<dyn Error>> {
     let mut world = EventLoop::default();
     for id in ["1", "2"] {
         world.add_host(id)?;
@@ -123,7 +124,12 @@ impl EventLoop {
     /// Delivers inputs until `is_done` returns true, skipping to the next deadline whenever the
     /// queue is empty.
     fn run_until(&mut self, is_done: impl Fn(&Self) -> bool) {
+        let deadline = self.now + Duration::from_secs(60);
         while !is_done(self) {
+            assert!(
+                self.now < deadline,
+                "the condition should hold within a minute"
+            );
             match self.inputs.pop_front() {
                 Some((host, input)) => self.handle_input(host, input),
                 None => self.sleep(),
@@ -213,7 +219,7 @@ impl EventLoop {
             | MembershipOutput::ConnectivityChecked(_)
             | MembershipOutput::VerifyChain { .. }
             | MembershipOutput::DryRunFinished(_) => {
-                unreachable!("this example runs no checks and no dry runs")
+                unreachable!("this loop runs no checks and no dry runs")
             }
             MembershipOutput::SignIdentity(_) | MembershipOutput::VerifyIdentity { .. } => {
                 unreachable!("there are no certificates without TLS")

@@ -1,0 +1,228 @@
+//! The distributed cache that the chaos tutorial tests.
+//!
+//! Each key is stored on the member that owns it, but any member can serve a request for any key.
+//! Members can join and leave at any time without losing writes:
+//!
+//! * A new member waits until the whole cluster knows about it, and then for its keys to be handed
+//!   over.
+//! * A departing member drains first, which stops it from accepting writes, and then hands over its
+//!   keys.
+//!
+//! Failures do lose data:
+//!
+//! * A member's keys are lost if it crashes. To add replication, use `LiveView::owners` to choose
+//!   the replicas.
+//! * The cache is cleared when a member returns after a partition, pause or crash, because its keys
+//!   may have had two owners and there is no telling which value is newer. This relies on a member
+//!   that saw it disappear, so stale values survive if all of those members have since left.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use phalanx::MessageError::{NoHandler, NotAMember, Refused};
+use phalanx::RefusalCode::Leaving;
+use phalanx::members::LiveChange;
+use phalanx::{HandlerError, LiveMember, LiveView, Member, MemberId, Node, Request};
+use tokio::sync::Mutex;
+use tokio::time::{sleep, timeout};
+
+type BoxError = Box<dyn std::error::Error + Send + Sync>;
+
+const TIMEOUT: Duration = Duration::from_secs(10);
+/// Long enough for a member that starts during a partition, which has to wait until the partition
+/// heals or the other side is declared dead.
+const JOIN_TIMEOUT: Duration = Duration::from_secs(60);
+/// The delay between retries, which are needed because members' views can briefly disagree.
+const RETRY_DELAY: Duration = Duration::from_millis(5);
+
+thread_local! {
+    /// Reintroduces the bug from the chaos test tutorial, so a test can check that it gets caught.
+    pub(super) static HAS_BUG: std::cell::Cell<bool> = const { std::cell::Cell::new(false) };
+}
+
+pub(super) struct Cache {
+    node: Node,
+    entries: Mutex<BTreeMap<String, String>>,
+}
+
+impl Cache {
+    pub(super) async fn join(node: Node) -> Result<Arc<Self>, BoxError> {
+        node.ready().await?;
+        let version = node.set_metadata("cache", "here").await?;
+        node.wait_metadata_propagated(version, JOIN_TIMEOUT).await?;
+        // Wait for every member's metadata, or this node would claim keys that belong to them.
+        let is_missing = |member: &Member| {
+            member.state().is_live()
+                && !member.is_leaving()
+                && node.live().get(member.id()).is_none()
+        };
+        while node.members().iter().any(is_missing) {
+            sleep(RETRY_DELAY).await;
+        }
+        let messenger = node.messenger();
+        let entries = Mutex::default();
+        let cache = Arc::new(Self { node, entries });
+        let handle = |subject| messenger.handle_with(subject, cache.clone(), Self::handle_request);
+        handle("hand over").forever();
+        handle("take").forever();
+        handle("clear").forever();
+        cache
+            .request_others("hand over", &LiveView::default())
+            .await;
+        handle("access").forever();
+        if HAS_BUG.get() {
+            return Ok(cache);
+        }
+        tokio::spawn(cache.clone().clear_after_returns());
+        Ok(cache)
+    }
+
+    pub(super) async fn leave(self: Arc<Self>) {
+        self.node.drain(TIMEOUT).await;
+        self.clone().hand_over().await;
+        self.node.leave(TIMEOUT).await;
+    }
+
+    /// Returns a key's value, or an empty string if it isn't set. If `new` is given, it is stored
+    /// first.
+    pub(super) async fn access(&self, key: &str, new: Option<&str>) -> Result<String, BoxError> {
+        let messenger = self.node.messenger();
+        let payload = serde_json::to_vec(&(key, new))?;
+        loop {
+            let live = self.live();
+            let owner = live.owner(key).ok_or("no cache is left")?.id();
+            match messenger.request(owner, "access", payload.clone()).await {
+                Ok(value) => return Ok(String::from_utf8(value.into())?),
+                Err(_) => sleep(RETRY_DELAY).await,
+            }
+        }
+    }
+
+    async fn handle_request(self: Arc<Self>, request: Request) -> Result<String, HandlerError> {
+        let payload = request.payload();
+        match request.subject() {
+            "access" => return self.handle_access(serde_json::from_slice(payload)?).await,
+            "clear" => self.entries.lock().await.clear(),
+            "take" => {
+                self.handle_transfer(serde_json::from_slice(payload)?)
+                    .await?
+            }
+            // Spawn a task so that the handover continues even if the caller cancels its request.
+            _ => tokio::spawn(self.hand_over()).await?,
+        }
+        Ok(String::new())
+    }
+
+    async fn handle_access(
+        &self,
+        (key, new): (String, Option<String>),
+    ) -> Result<String, HandlerError> {
+        let live = self.live();
+        if !self.entries.lock().await.contains_key(&key) {
+            // The key may still be on a draining member.
+            self.request_others("hand over", &live).await;
+        }
+        let mut entries = self.entries.lock().await;
+        if !self.owns(&key) || live != self.live() {
+            return Err("the members have changed".into());
+        }
+        entries.extend(new.map(|new| (key.clone(), new)));
+        Ok(entries.get(&key).cloned().unwrap_or_default())
+    }
+
+    async fn handle_transfer(&self, entries: BTreeMap<String, String>) -> Result<(), HandlerError> {
+        // The timeout avoids a deadlock when two members hand over keys to each other.
+        let mut local = timeout(RETRY_DELAY * 2, self.entries.lock()).await?;
+        if !entries.keys().all(|key| self.owns(key)) {
+            return Err("another member owns them".into());
+        }
+        local.extend(entries);
+        Ok(())
+    }
+
+    fn live(&self) -> LiveView {
+        let live = self.node.live();
+        live.filter(|member| member.get("cache").is_some())
+    }
+
+    fn owns(&self, key: &str) -> bool {
+        self.live().owner(key).map(LiveMember::id) == Some(self.node.id())
+    }
+
+    /// Clears the cache whenever a member comes back after disappearing without draining.
+    async fn clear_after_returns(self: Arc<Self>) {
+        let mut views = self.node.watch();
+        let mut before = self.live();
+        let mut lost = BTreeSet::new();
+        let is_active = |id: &MemberId| {
+            let member = self.node.member(id);
+            member.is_none_or(|member| !member.is_leaving())
+        };
+        while views.changed().await.is_ok() {
+            let live = self.live();
+            let mut has_returned = false;
+            for change in live.changes_since(&before) {
+                match change {
+                    LiveChange::Removed(gone) if is_active(gone.id()) => {
+                        lost.insert(gone.id().clone());
+                    }
+                    LiveChange::Added(member) => has_returned |= lost.remove(member.id()),
+                    _ => {}
+                }
+            }
+            if has_returned {
+                tokio::spawn(self.clone().clear());
+            }
+            before = live;
+        }
+    }
+
+    async fn clear(self: Arc<Self>) {
+        self.entries.lock().await.clear();
+        self.request_others("clear", &LiveView::default()).await;
+    }
+
+    /// Sends a request to every other member not in `except`, retrying until all of them have
+    /// handled it.
+    async fn request_others(&self, subject: &str, except: &LiveView) {
+        let is_target = |member: &&Member| except.get(member.id()).is_none();
+        // A member that is leaving has already handed over its keys.
+        let is_done = |reply: &_| {
+            matches!(
+                reply,
+                Ok(_) | Err(NoHandler | NotAMember | Refused { code: Leaving, .. })
+            )
+        };
+        loop {
+            let messenger = self.node.messenger();
+            let members = self.node.members();
+            let targets = members.iter().skip(1).filter(is_target).map(Member::id);
+            let replies = messenger.request_all(targets, subject, "").await;
+            if replies.iter().all(|(_, reply)| is_done(reply)) {
+                return;
+            }
+            sleep(RETRY_DELAY).await;
+        }
+    }
+
+    async fn hand_over(self: Arc<Self>) {
+        let messenger = self.node.messenger();
+        let own = self.node.local();
+        loop {
+            let mut entries = self.entries.lock().await;
+            let live = self.live();
+            let owner = |key: &String| live.owner(key).map(LiveMember::id);
+            let Some(to) = entries.keys().filter_map(owner).find(|id| *id != own.id()) else {
+                return;
+            };
+            let mut moving = entries.clone();
+            moving.retain(|key, _| owner(key) == Some(to));
+            let payload = serde_json::to_vec(&moving).expect("texts are valid JSON");
+            match messenger.request(to, "take", payload).await {
+                Ok(_) => entries.retain(|key, _| !moving.contains_key(key)),
+                Err(_) => sleep(RETRY_DELAY).await,
+            }
+        }
+    }
+}
