@@ -1,0 +1,114 @@
+#!/usr/bin/env python3
+"""Compares Phalanx with Debian's Serf, then updates results.json, the chart, the book and the README.
+
+    cargo build --release
+    sudo benches/serf/compare.py target/release/phalanx
+
+Requires root and the serf, nftables and iproute2 packages, and takes 15 to 20 minutes. The machine should be
+otherwise idle. See docs/explanation/measured-results.md for the method.
+"""
+
+import argparse
+import json
+import os
+import platform
+import re
+import shutil
+import sys
+import tempfile
+import time
+from pathlib import Path
+
+import report
+from cluster import Cluster
+from experiments import Round
+from network import BenchmarkError, run
+from programs import Phalanx, Serf
+
+NODES = 50
+ROUNDS = 3
+
+
+def main():
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("binary", type=Path, help="release build of phalanx")
+    parser.add_argument("--commit", help="commit that the binary was built from (default: the current checkout)")
+    parser.add_argument("--short", action="store_true", help="run one round with ten nodes, and save nothing")
+    args = parser.parse_args()
+    if os.geteuid() != 0:
+        raise BenchmarkError("creating network namespaces requires root")
+    if not all(map(shutil.which, [Serf.binary, "nft", "ip"])):
+        raise BenchmarkError("serf, nft or ip is missing; run `apt install serf nftables iproute2`")
+    binary = args.binary.resolve()
+    if not shutil.which(binary):
+        raise BenchmarkError(f"{binary} is not an executable; run `cargo build --release`")
+    isolate()
+
+    nodes, rounds = (10, 1) if args.short else (NODES, ROUNDS)
+    results = describe_setup(binary, args.commit) | measure(binary, nodes, rounds)
+    if args.short:
+        print(report.book_tables(results))
+    else:
+        report.RESULTS.write_text(json.dumps(results, indent=2) + "\n")
+        report.main()
+
+
+def isolate():
+    """Restarts this script in its own namespaces, so that no process or network outlives it, however it exits."""
+    if os.environ.get("PHALANX_BENCH_ISOLATED") is None:
+        os.environ["PHALANX_BENCH_ISOLATED"] = "1"
+        os.execvp("unshare", ["unshare", "--net", "--pid", "--mount-proc", "--kill-child", sys.executable, *sys.argv])
+    run("mount", "-t", "tmpfs", "tmpfs", "/run")
+
+
+def describe_setup(binary, commit):
+    # `serf version` reports an older version than the one that Debian packages.
+    package = run("dpkg-query", "--show", "--showformat=${Version} ${Built-Using}", "serf")
+    memberlist = re.search(r"memberlist \(= (.+?)\)", package)
+    model = re.search(r"model name\s*: (.+)", Path("/proc/cpuinfo").read_text())
+    return {
+        "date": time.strftime("%F"),
+        "commit": commit or run("git", "-C", report.ROOT, "describe", "--always", "--dirty", "--abbrev=8"),
+        "versions": {
+            "Phalanx": run(binary, "--version").split()[1],
+            "Serf": package.split()[0],
+            "memberlist": memberlist[1] if memberlist else "unknown",
+        },
+        "machine": {
+            "cpu": model[1] if model else platform.machine(),
+            "cores": len(os.sched_getaffinity(0)),
+            "memory_gib": round(os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE") / 2**30),
+            "kernel": platform.release().split("-")[0],
+        },
+    }
+
+
+def measure(binary, nodes, rounds):
+    # The directory is left behind after a failure, because errors refer to its logs.
+    directory = Path(tempfile.mkdtemp(prefix="phalanx-serf-"))
+    programs = [Phalanx(binary, nodes, directory / "certs"), Serf()]
+    samples = {}
+    start, idle_before = time.monotonic(), idle_seconds()
+    for number in range(1, rounds + 1):
+        print(f"round {number} of {rounds}", flush=True)
+        clusters = [Cluster(program, nodes, directory / f"{program.name}-{number}") for program in programs]
+        Round(clusters, samples, seed=number).run()
+        for cluster in clusters:
+            cluster.close()
+        programs.reverse()
+    seconds = time.monotonic() - start
+    busy = 1 - (idle_seconds() - idle_before) / seconds
+    shutil.rmtree(directory)
+    return {"nodes": nodes, "seconds": round(seconds), "busy_percent": round(100 * busy), "samples": samples}
+
+
+def idle_seconds():
+    """Returns the mean idle time per core since boot."""
+    return float(Path("/proc/uptime").read_text().split()[1]) / os.cpu_count()
+
+
+if __name__ == "__main__":
+    try:
+        main()
+    except BenchmarkError as error:
+        sys.exit(f"error: {error}")

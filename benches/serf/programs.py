@@ -1,0 +1,61 @@
+"""Everything that differs between Phalanx and Serf: their command lines and their log formats."""
+
+import re
+from enum import Enum, auto
+
+from network import run
+
+
+class Change(Enum):
+    JOINED = auto()
+    DIED = auto()
+    UPDATED = auto()
+
+
+class Phalanx:
+    name = "Phalanx"
+    log_line = re.compile(r"member (joined|died|metadata changed) member=(\d+)")
+    changes = {"joined": Change.JOINED, "died": Change.DIED, "metadata changed": Change.UPDATED}
+
+    def __init__(self, binary, size, certificates):
+        self.binary = binary
+        self.certificates = certificates
+        run(binary, "certs", "dev", certificates, f"--nodes={size}")
+
+    def start_command(self, member, address, contact):
+        join = [f"--join={contact}:26502"] if contact else []
+        return [self.binary, "broker", f"--id={member}", f"--bind={address}", *join]
+
+    def environment(self, member):
+        return {
+            "ZEEBE_BROKER_NETWORK_SECURITY_ENABLED": "true",
+            "ZEEBE_BROKER_NETWORK_SECURITY_CERTIFICATECHAINPATH": f"{self.certificates}/node{member}.pem",
+            "ZEEBE_BROKER_NETWORK_SECURITY_PRIVATEKEYPATH": f"{self.certificates}/node{member}.key",
+            # Metadata changes are only logged at debug level.
+            "PHALANX_LOG": "info,phalanx_node::telemetry::log=debug",
+        }
+
+    def metadata_command(self, key, value):
+        return [self.binary, "metadata", "set", key, value]
+
+
+class Serf:
+    name = "Serf"
+    # Serf logs these lines as its view changes. Its event handlers and RPC streams would add a coalescing delay.
+    log_line = re.compile(r"serf: EventMember(Join|Failed|Update): (\d+)")
+    changes = {"Join": Change.JOINED, "Failed": Change.DIED, "Update": Change.UPDATED}
+    # The results name the Debian package's version, so another build on the PATH must not be picked up.
+    binary = "/usr/bin/serf"
+
+    def __init__(self):
+        self.key = run(self.binary, "keygen")
+
+    def start_command(self, member, address, contact):
+        join = [f"-join={contact}"] if contact else []
+        return [self.binary, "agent", f"-node={member}", f"-bind={address}", f"-encrypt={self.key}", *join]
+
+    def environment(self, _member):
+        return {}
+
+    def metadata_command(self, key, value):
+        return [self.binary, "tags", "-set", f"{key}={value}"]
