@@ -5,6 +5,7 @@ mod chaos_tutorial;
 mod cluster;
 mod config;
 mod custom_event_loop;
+mod credentials;
 mod embedded;
 mod events;
 mod live_view;

@@ -195,7 +195,7 @@ impl TwoCaPair {
 }
 
 /// Returns the revocation file entry for a certificate.
-fn key_hash(pem: &str) -> String {
+pub(super) fn key_hash(pem: &str) -> String {
     let certificates = certificates_from_pem(pem.as_bytes()).unwrap();
     let info = CertificateInfo::of(&certificates[0]).unwrap();
     info.key_sha256.to_string()
