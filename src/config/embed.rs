@@ -11,7 +11,8 @@ use phalanx_node::NodeBuilder;
 ///
 /// `ZEEBE_…` environment variables override the YAML `file`, and later calls on the builder
 /// override both. Contact points and metadata are the exception: the builder adds them to the
-/// loaded values. Warnings, such as those about unknown settings, are logged with `tracing`.
+/// loaded values. Warnings are logged with `tracing`, for example if a setting is unknown or the
+/// builder overrides a restriction such as the join token.
 ///
 /// The settings may enable TLS without naming a certificate, in which case the node won't start
 /// unless you call [`NodeBuilder::credentials`]. Loaded identity rules and revocations apply

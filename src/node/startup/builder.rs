@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use super::overrides::overridden_restrictions;
 use super::start::start;
 use crate::api::node::Node;
 use crate::config::{NodeConfig, trimmed_elements};
@@ -41,17 +42,17 @@ use phalanx_trust::{Credentials, Secret};
 pub struct NodeBuilder {
     config: NodeConfig,
     error: Option<StartError>,
-    /// Whether a missing id is an error. If the builder started from a [`NodeConfig`], a missing id
-    /// means that a random one is generated.
-    requires_member_id: bool,
+    /// The configuration that the builder started from, if any. In that case, a missing id isn't an
+    /// error but means that a random one is generated.
+    loaded: Option<Box<NodeConfig>>,
 }
 
 impl From<NodeConfig> for NodeBuilder {
     fn from(config: NodeConfig) -> Self {
         Self {
+            loaded: Some(Box::new(config.clone())),
             config,
             error: None,
-            requires_member_id: false,
         }
     }
 }
@@ -59,8 +60,9 @@ impl From<NodeConfig> for NodeBuilder {
 impl NodeBuilder {
     pub(crate) fn new() -> Self {
         Self {
-            requires_member_id: true,
-            ..NodeConfig::without_id().into()
+            config: NodeConfig::without_id(),
+            error: None,
+            loaded: None,
         }
     }
 
@@ -422,7 +424,11 @@ impl NodeBuilder {
     ///
     /// Returns [`StartError::Invalid`] for the first invalid setting.
     pub fn config(mut self) -> Result<NodeConfig, StartError> {
-        if self.requires_member_id && self.config.member_id.is_none() {
+        if let Some(loaded) = &self.loaded {
+            for setting in overridden_restrictions(loaded, &self.config) {
+                tracing::warn!("the application has overridden the configured value of {setting}");
+            }
+        } else if self.config.member_id.is_none() {
             self.record_error(ConfigField::MemberId, ConfigFieldError::Missing);
         }
         match self.error {

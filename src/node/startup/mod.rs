@@ -2,4 +2,5 @@
 
 pub(crate) mod builder;
 pub mod dry_run;
+mod overrides;
 pub(crate) mod start;
