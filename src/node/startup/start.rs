@@ -143,6 +143,7 @@ pub(crate) async fn prepare(mut config: NodeConfig) -> Result<BoundSockets, Star
         source,
     })?;
     warnings.extend(config.plaintext_warning());
+    warnings.extend(config.voters_warning());
     let (address, warning) = AddressWatcher::new(&config, &listener, bound, clock.clone()).await?;
     warnings.extend(warning);
     let advertised = address.addr();
