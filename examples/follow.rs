@@ -16,6 +16,10 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
         .start()
         .await?;
     leave_on_signal(node.clone())?;
+    node.ready().await?;
+    if node.live().len() == 1 {
+        eprintln!("found no other member at {contact} yet");
+    }
 
     let mut changes = node.member_changes();
     while let Some(change) = changes.next().await {

@@ -17,12 +17,29 @@
 //!
 //! # A first cluster
 //!
-//! ```no_run
-#![doc = include_str!("../examples/embed.rs")]
+//! ```
+//! use std::time::Duration;
+//!
+//! use phalanx::Node;
+//!
+//! #[tokio::main]
+//! async fn main() -> Result<(), Box<dyn std::error::Error>> {
+//!     let node = |id| Node::builder().member_id(id).bind("127.0.0.1:0");
+//!     let one = node("1").start().await?;
+//!     let two = node("2").contact_point(one.addr()).start().await?;
+//!
+//!     for member in one.wait_until(|live| live.len() == 2).await?.iter() {
+//!         println!("member {} is live", member.id());
+//!     }
+//!
+//!     two.leave(Duration::from_secs(5)).await;
+//!     one.leave(Duration::from_secs(5)).await;
+//!     Ok(())
+//! }
 //! ```
 //!
-//! The `testing::node` helper is meant for tests and experiments. In production, use
-//! [`Node::builder`].
+//! These two nodes share a process and talk in plaintext. In production, each process runs one
+//! node, usually with [TLS](#tls).
 //!
 //! # Node lifecycle
 //!
