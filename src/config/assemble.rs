@@ -51,12 +51,15 @@ pub(super) fn node(role: Role, settings: &ResolvedSettings) -> NodeConfig {
     node.sockets.send_buffer = settings.get(&table::SOCKET_SEND_BUFFER);
     node.sockets.receive_buffer = settings.get(&table::SOCKET_RECEIVE_BUFFER);
 
-    let messaging = &mut node.messaging;
-    messaging.message_len_max = settings.get(&table::MAX_MESSAGE_SIZE);
-    messaging.heartbeat_interval = settings.get(&table::HEARTBEAT_INTERVAL);
-    messaging.heartbeat_timeout = settings.get(&table::HEARTBEAT_TIMEOUT);
-    messaging.request_timeout = settings.get(&table::REQUEST_TIMEOUT);
-    messaging.compression = settings.get(&table::MESSAGE_COMPRESSION);
+    #[cfg(feature = "messaging")]
+    {
+        let messaging = &mut node.messaging;
+        messaging.message_len_max = settings.get(&table::MAX_MESSAGE_SIZE);
+        messaging.heartbeat_interval = settings.get(&table::HEARTBEAT_INTERVAL);
+        messaging.heartbeat_timeout = settings.get(&table::HEARTBEAT_TIMEOUT);
+        messaging.request_timeout = settings.get(&table::REQUEST_TIMEOUT);
+        messaging.compression = settings.get(&table::MESSAGE_COMPRESSION);
+    }
 
     let swim = &mut node.membership;
     swim.broadcast_updates = settings.get(&table::BROADCAST_UPDATES);

@@ -282,7 +282,9 @@ impl<'a> ConfigValidator<'a> {
     }
 
     fn intervals(&mut self, node: &NodeConfig) {
-        if node.messaging.heartbeat_timeout <= node.messaging.heartbeat_interval {
+        if self.settings.get(&table::HEARTBEAT_TIMEOUT)
+            <= self.settings.get(&table::HEARTBEAT_INTERVAL)
+        {
             let timeout = self.setting(&table::HEARTBEAT_TIMEOUT);
             let interval = self.setting(&table::HEARTBEAT_INTERVAL);
             let text = format!("must be longer than {}", interval.key);
