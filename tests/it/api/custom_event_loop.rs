@@ -156,7 +156,7 @@ impl EventLoop {
         let (at, host) = (0..self.hosts.len())
             .filter_map(|host| Some((self.hosts[host].wakeup?, host)))
             .min()
-            .expect("a member always has something to do");
+            .expect("a wakeup should be scheduled");
         self.now = self.now.max(at);
         self.command(host, Membership::handle_timeout);
     }
@@ -213,23 +213,25 @@ impl EventLoop {
                 self.inputs.extend(input);
             }
             MembershipOutput::ConnectFailed { .. } | MembershipOutput::HandOver { .. } => {
-                unreachable!("nobody connects for messages here")
+                unreachable!("unexpected messaging connection")
             }
             MembershipOutput::BarrierPolled { .. }
             | MembershipOutput::ConnectivityChecked(_)
             | MembershipOutput::VerifyChain { .. }
             | MembershipOutput::DryRunFinished(_) => {
-                unreachable!("this loop runs no checks and no dry runs")
+                unreachable!("unexpected check or dry run")
             }
             MembershipOutput::SignIdentity(_) | MembershipOutput::VerifyIdentity { .. } => {
-                unreachable!("there are no certificates without TLS")
+                unreachable!("unexpected certificate work without TLS")
             }
-            MembershipOutput::Wait(_) => unreachable!("the drain ends there"),
+            MembershipOutput::Wait(_) => unreachable!("the caller should handle `Wait`"),
         }
     }
 
     fn connect(&mut self, host: usize, link: LinkId, addr: SocketAddr) {
-        let peer = self.host_at(addr).expect("everybody is up");
+        let peer = self
+            .host_at(addr)
+            .expect("the address should be a member's");
         self.hosts[peer].accepted += 1;
         // The state machine assigns ids to outgoing connections, while the event loop assigns them
         // to incoming connections.

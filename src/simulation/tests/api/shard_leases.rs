@@ -68,11 +68,7 @@ impl ShardWorker {
     /// Returns the shards this node currently holds, each with the time until which its lease is
     /// guaranteed.
     fn leases(&self) -> BTreeMap<u8, Instant> {
-        let mut leases = self
-            .leases
-            .lock()
-            .expect("the lock is not poisoned")
-            .clone();
+        let mut leases = self.leases.lock().unwrap().clone();
         leases.retain(|_, until| Instant::now() < *until);
         leases
     }
@@ -132,7 +128,7 @@ impl ShardWorker {
                     } else {
                         requested_at
                     };
-                    let mut leases = self.leases.lock().expect("the lock is not poisoned");
+                    let mut leases = self.leases.lock().unwrap();
                     let until = leases.entry(shard).or_insert(since);
                     *until = (*until).max(since + LEASE);
                 }
@@ -143,7 +139,7 @@ impl ShardWorker {
     fn grant(&self, request: &Request) -> Vec<u8> {
         let now = Instant::now();
         let mut shards = request.payload().to_vec();
-        let mut granted = self.granted.lock().expect("the lock is not poisoned");
+        let mut granted = self.granted.lock().unwrap();
         shards.retain(|shard| match granted.get(shard) {
             // This node may have granted the shard before a restart, so wait out that lease.
             None => now >= self.started + LEASE,

@@ -218,7 +218,7 @@ impl Cache {
             };
             let mut moving = entries.clone();
             moving.retain(|key, _| owner(key) == Some(to));
-            let payload = serde_json::to_vec(&moving).expect("texts are valid JSON");
+            let payload = serde_json::to_vec(&moving).expect("strings should serialize");
             match messenger.request(to, "take", payload).await {
                 Ok(_) => entries.retain(|key, _| !moving.contains_key(key)),
                 Err(_) => sleep(RETRY_DELAY).await,

@@ -220,7 +220,7 @@ fn browser_shows_stale_value_of_chaos_tutorial() {
     let shown = tutorial.split("```text\n").nth(1).unwrap();
     for line in shown.lines().take_while(|line| *line != "```") {
         let is_printed = line.split('…').all(|part| text.contains(part));
-        assert!(is_printed, "{line:?} is not in:\n{text}");
+        assert!(is_printed, "expected {line:?} in:\n{text}");
     }
 
     if let Some(browser) = crate::support::browser::HeadlessBrowser::find() {
@@ -232,7 +232,10 @@ fn browser_shows_stale_value_of_chaos_tutorial() {
             "<dt>Views</dt>",
             r#"<li class="log">"#,
         ] {
-            assert!(drawn.contains(expected), "{expected} is missing");
+            assert!(
+                drawn.contains(expected),
+                "the page should contain {expected}"
+            );
         }
         crate::support::browser::save_screenshot("chaos", &browser.screenshot(file, 712));
     }
