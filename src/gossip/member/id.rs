@@ -76,8 +76,7 @@ impl MemberId {
     /// # Errors
     ///
     /// Returns the same errors as [`MemberId::new`].
-    #[doc(hidden)]
-    pub fn validate(text: &str) -> Result<(), MemberIdError> {
+    pub(crate) fn validate(text: &str) -> Result<(), MemberIdError> {
         if text.is_empty() {
             return Err(MemberIdError::Empty);
         }

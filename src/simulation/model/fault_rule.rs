@@ -101,9 +101,7 @@ impl FaultRule {
     }
 
     /// Returns whether the rule blocks all traffic from one node to another.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn blocks_all(&self, from: NodeId, to: NodeId) -> bool {
+    pub(crate) fn blocks_all(&self, from: NodeId, to: NodeId) -> bool {
         self.blocks(from, to, IpProtocol::Tcp) && self.blocks(from, to, IpProtocol::Udp)
     }
 
