@@ -7,10 +7,12 @@
 //! |---|---|
 //! | `overrides` | which of the user's `ZEEBE_…` variables are passed on |
 //! | `plan` | each node's ports, certificates, environment and log file |
+//! | `progress` | whether a cluster is still forming or has stalled |
 //! | `view_matrix` | how the nodes see each other |
 
 mod overrides;
 mod plan;
+mod progress;
 mod view_matrix;
 
 use std::io::{self, IsTerminal};
@@ -27,14 +29,13 @@ use crate::term::exit::{CommandError, CommandResult, ExitStatus};
 use crate::term::output::{OutputFormat, columns, stdout_closed};
 use crate::term::terminal::CLEAR;
 use plan::LocalClusterPlan;
+use progress::{Progress, STALL_TIMEOUT};
 use view_matrix::MemberStateMatrix;
 
-/// How long `--check` waits for the nodes' views to converge.
-const FORM_TIMEOUT: Duration = Duration::from_secs(15);
-/// How long to wait for all nodes to leave. A node may spend up to five seconds waiting for its
+/// How long to wait for each node to leave. A node may spend up to five seconds waiting for its
 /// peers.
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(8);
-/// How often `--check` polls the nodes, which limits the precision of its timings.
+/// The minimum delay between polls with `--check`, which limits the precision of its timings.
 const CHECK_INTERVAL: Duration = Duration::from_millis(20);
 /// How often the table is refreshed.
 const DRAW_INTERVAL: Duration = Duration::from_millis(500);
@@ -48,7 +49,7 @@ pub(crate) struct LocalClusterArgs {
     /// Enable TLS with generated certificates.
     #[arg(long)]
     tls: bool,
-    /// Form the cluster, shut it down and exit. On failure, exits with 1 within 30 seconds.
+    /// Form the cluster, shut it down and exit. Exits with 1 after 15 seconds without progress.
     #[arg(long)]
     check: bool,
     /// Give node i port N+10i and management port N+10i+5 (default: free ports).
@@ -136,7 +137,9 @@ struct LocalCluster<'a> {
 impl LocalCluster<'_> {
     /// Waits for the cluster to form, shuts it down and prints how long each step took.
     async fn check(&mut self) -> CommandResult {
+        let mut progress = Progress::default();
         let formed = loop {
+            let polled_at = Instant::now();
             let views = MemberStateMatrix::fetch(&self.plan).await;
             let took = self.last_start.elapsed();
             let Some(unconverged) = views.first_unconverged() else {
@@ -146,15 +149,18 @@ impl LocalCluster<'_> {
             if let Some(exited) = self.exit_errors().pop() {
                 return Err(exited);
             }
-            if took > FORM_TIMEOUT {
+            progress.record(took, views.alive_counts());
+            if progress.has_stalled(took) {
                 let text = format!(
-                    "did not see all nodes as alive within {FORM_TIMEOUT:?} of startup:\n{}",
+                    "does not see all nodes as alive, and no view has grown for {STALL_TIMEOUT:?}:\n{}",
                     views.to_table()
                 );
                 return Err(self.plan.nodes[unconverged].error(&text));
             }
+            // Slow responses mean that the nodes are short of CPU, which polling makes worse.
+            let delay = polled_at.elapsed().clamp(CHECK_INTERVAL, DRAW_INTERVAL);
             tokio::select! {
-                () = sleep(CHECK_INTERVAL) => {}
+                () = sleep(delay) => {}
                 signal = self.signals.next_shutdown() => {
                     self.leave(true).await?;
                     return Err(interrupted(signal));
@@ -226,9 +232,10 @@ impl LocalCluster<'_> {
                 matches!(child.try_wait(), Ok(None)).then_some((node, child))
             });
         for (node, child) in running.collect::<Vec<_>>() {
+            let deadline = Instant::now() + LEAVE_TIMEOUT;
             let left = loop {
                 tokio::select! {
-                    left = timeout_at(start + LEAVE_TIMEOUT, child.wait()) => break left,
+                    left = timeout_at(deadline, child.wait()) => break left,
                     signal = self.signals.next_shutdown() => {
                         if !is_signaled {
                             self.err.write_line(LEAVING);

@@ -42,16 +42,21 @@ impl MemberStateMatrix {
         Self(seen.into_values().collect())
     }
 
-    /// Returns the first node that doesn't yet see every node as alive.
-    pub(super) fn first_unconverged(&self) -> Option<usize> {
-        let sees_all = |seen: &BTreeMap<String, MemberState>| {
+    /// Returns how many nodes each node sees as alive, or zero if it didn't respond.
+    pub(super) fn alive_counts(&self) -> impl Iterator<Item = usize> {
+        let count = |seen: &BTreeMap<String, MemberState>| {
             (0..self.0.len())
-                .map(|id| id.to_string())
-                .all(|id| seen.get(&id) == Some(&MemberState::Alive))
+                .filter(|id| seen.get(&id.to_string()) == Some(&MemberState::Alive))
+                .count()
         };
         self.0
             .iter()
-            .position(|seen| !seen.as_ref().is_some_and(sees_all))
+            .map(move |seen| seen.as_ref().map_or(0, count))
+    }
+
+    /// Returns the first node that doesn't yet see every node as alive.
+    pub(super) fn first_unconverged(&self) -> Option<usize> {
+        self.alive_counts().position(|alive| alive < self.0.len())
     }
 
     /// Formats a table with one row per observer. If there are too many members for a column each,
