@@ -422,7 +422,7 @@ impl Event {
                     "a contact point refused to let this node join"
                 };
                 let text = match refusal.dialed_back {
-                    Some(at) => format!("contact point {addr} cannot reach this node at {at}"),
+                    Some(at) => format!("contact point {addr} failed to reach this node at {at}"),
                     None if refusal.by_us => format!("this node refused contact point {addr}"),
                     None => format!("contact point {addr} refused to let this node join"),
                 };

@@ -89,7 +89,7 @@ impl Refusal {
 
     /// Describes what is known beyond the codes.
     pub(crate) fn error(&self) -> Option<String> {
-        let dial_back = |addr| format!("the contact point cannot reach this node at {addr}");
+        let dial_back = |addr| format!("it dialed this node at {addr}");
         self.dialed_back
             .map(dial_back)
             .or_else(|| self.detail.clone())

@@ -161,6 +161,9 @@ codes! {
     CertificateOutdated = 44 transient,
     /// The member was built without the `messaging` feature, so it accepts no messages or streams.
     MessagingDisabled = 45 permanent,
+    /// The contact point timed out connecting back to the joining node. Either node may be
+    /// overloaded, or packets to the advertised address are being dropped.
+    DialBackTimeout = 46 transient,
 }
 
 /// Human-readable formats use the code's name, and binary formats use its number.

@@ -116,6 +116,12 @@ const fn row(code: RefusalCode) -> (&'static str, &'static str, Option<&'static 
              set security.dialBack to off everywhere",
             CONFIG,
         ),
+        RefusalCode::DialBackTimeout => (
+            "the contact point timed out connecting back to the joining node",
+            "check whether either host is overloaded. If not, test the joining node's address from \
+             the contact point with `nc -vz HOST PORT`",
+            None,
+        ),
         RefusalCode::ConnectionNotBound => (
             "a proxy or service mesh terminates TLS between the nodes",
             "connect the nodes directly, or enable TLS passthrough",

@@ -46,7 +46,9 @@ pub(super) fn reported_code(
         record.generation == joiner.generation && record.lifecycle != Lifecycle::Active
     });
     match code {
-        RefusalCode::DialBackFailed if is_leaving => RefusalCode::Leaving,
+        RefusalCode::DialBackFailed | RefusalCode::DialBackTimeout if is_leaving => {
+            RefusalCode::Leaving
+        }
         code => code,
     }
 }

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use phalanx_common::Timestamp;
+use phalanx_gossip::wire::refusal::RefusalCode;
 
 /// Bucket capacity, in dials.
 const BURST: u32 = 5;
@@ -19,14 +20,20 @@ const LEN_MAX: usize = 16_384;
 /// A token bucket per key, where each key includes the address being dialed.
 #[derive(Debug)]
 pub(super) struct AmplificationLimit<K> {
-    /// When each bucket will be full again. Missing keys count as full.
-    full_at: BTreeMap<K, Timestamp>,
+    /// Missing keys count as full.
+    buckets: BTreeMap<K, Bucket>,
+}
+
+#[derive(Debug, Default)]
+struct Bucket {
+    full_at: Timestamp,
+    last_failure: Option<RefusalCode>,
 }
 
 impl<K> Default for AmplificationLimit<K> {
     fn default() -> Self {
         Self {
-            full_at: BTreeMap::new(),
+            buckets: BTreeMap::new(),
         }
     }
 }
@@ -34,23 +41,34 @@ impl<K> Default for AmplificationLimit<K> {
 impl<K: Ord> AmplificationLimit<K> {
     /// Takes a token, returning `false` if the bucket is empty.
     pub(super) fn try_acquire(&mut self, now: Timestamp, key: K) -> bool {
-        if self.full_at.len() >= LEN_MAX {
-            self.full_at.retain(|_, full_at| *full_at > now);
+        if self.buckets.len() >= LEN_MAX {
+            self.buckets.retain(|_, bucket| bucket.full_at > now);
         }
-        if self.full_at.len() >= LEN_MAX {
-            self.full_at.pop_first();
+        if self.buckets.len() >= LEN_MAX {
+            self.buckets.pop_first();
         }
-        let full_at = self.full_at.get(&key).map_or(now, |at| now.max(*at)) + REFILL_INTERVAL;
+        let bucket = self.buckets.entry(key).or_default();
+        let full_at = bucket.full_at.max(now) + REFILL_INTERVAL;
         let is_allowed = full_at <= now + REFILL_INTERVAL * BURST;
         if is_allowed {
-            self.full_at.insert(key, full_at);
+            bucket.full_at = full_at;
         }
         is_allowed
     }
 
+    pub(super) fn record_failure(&mut self, key: &K, cause: RefusalCode) {
+        if let Some(bucket) = self.buckets.get_mut(key) {
+            bucket.last_failure = Some(cause);
+        }
+    }
+
+    pub(super) fn last_failure(&self, key: &K) -> Option<RefusalCode> {
+        self.buckets.get(key)?.last_failure
+    }
+
     /// Refills a bucket after a node has answered at its address.
     pub(super) fn reset(&mut self, key: &K) {
-        self.full_at.remove(key);
+        self.buckets.remove(key);
     }
 }
 
@@ -89,6 +107,6 @@ mod tests {
         for key in 0..LEN_MAX + 100 {
             limit.try_acquire(NOW, key);
         }
-        assert!(limit.full_at.len() <= LEN_MAX);
+        assert!(limit.buckets.len() <= LEN_MAX);
     }
 }

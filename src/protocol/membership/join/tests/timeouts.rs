@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::harness::AdmissionNetwork;
+use super::harness::{AdmissionNetwork, tls_options};
 use super::*;
 use crate::membership::join::TRANSFER_TIME_MAX;
 use phalanx_gossip::wire::frame::Request;
@@ -104,25 +104,123 @@ fn slow_joiner_is_admitted_while_making_progress() {
     assert_eq!(world.committed(CONTACT), [world.id(JOINER)]);
 }
 
+/// Joins a cluster of all the other nodes, verifying one batch of identities per `batch_time`.
+fn join_slowly(world: &mut AdmissionNetwork, batch_time: Duration) {
+    (2..world.nodes.len()).for_each(|member| world.introduce(CONTACT, member));
+    world.nodes[JOINER].defers_verification = true;
+    world.join(JOINER, CONTACT);
+    while world.outcomes(JOINER).is_empty() {
+        world.advance(batch_time);
+        verify_batch(world);
+    }
+    assert_eq!(world.committed(CONTACT), [world.id(JOINER)]);
+}
+
+fn verify_batch(world: &mut AdmissionNetwork) {
+    for (id, identity) in std::mem::take(&mut world.nodes[JOINER].verifications) {
+        world.verify(JOINER, id, &identity);
+    }
+    world.run();
+}
+
 #[test]
 fn joiner_is_admitted_despite_slow_identity_verification() {
     const MEMBERS: usize = 400;
     let mut world = AdmissionNetwork::tls(MEMBERS);
-    (2..MEMBERS).for_each(|member| world.introduce(CONTACT, member));
-    world.nodes[JOINER].defers_verification = true;
     let started_at = world.now;
-    world.join(JOINER, CONTACT);
-    while world.outcomes(JOINER).is_empty() {
-        world.advance(SECOND / 2);
-        for (id, identity) in std::mem::take(&mut world.nodes[JOINER].verifications) {
-            world.verify(JOINER, id, &identity);
-        }
-        world.run();
-    }
-    assert_eq!(world.committed(CONTACT), [world.id(JOINER)]);
+    join_slowly(&mut world, SECOND / 2);
     assert_eq!(world.nodes[JOINER].membership.members().count(), MEMBERS);
     assert!(
         world.now > started_at + JOINER_IDLE_TIMEOUT + SECOND,
         "the join should have outlasted the idle timeout"
     );
+}
+
+#[test]
+fn joiner_catches_up_after_pending_records_expire() {
+    const MEMBERS: usize = 600;
+    let mut world = AdmissionNetwork::tls(MEMBERS);
+    join_slowly(&mut world, SECOND);
+    assert!(
+        world.nodes[JOINER].membership.members().count() < MEMBERS,
+        "some records should have expired"
+    );
+    world.nodes[JOINER].defers_verification = false;
+    verify_batch(&mut world);
+    let contact = world.id(CONTACT);
+    world.with(JOINER, |node| node.start_sync(&contact));
+    world.run();
+    assert_eq!(world.nodes[JOINER].membership.members().count(), MEMBERS);
+}
+
+#[test]
+fn slow_joiner_fetches_metadata_once_admitted() {
+    let mut options: Vec<_> = (0..3).map(tls_options).collect();
+    options[CONTACT]
+        .local
+        .metadata
+        .insert("zone", b"a")
+        .unwrap();
+    let mut world = AdmissionNetwork::new(options);
+    join_slowly(&mut world, SECOND);
+    assert!(
+        !world.sent(CONTACT).contains(&"Refused"),
+        "the joiner should not dial as a member before it is one"
+    );
+    let joiner = &world.nodes[JOINER].membership;
+    assert!(joiner.metadata(&world.id(CONTACT)).is_some());
+}
+
+#[test]
+fn dial_back_timeout_does_not_blame_address() {
+    for mut world in AdmissionNetwork::both(2) {
+        world.stall_dial_back(JOINER);
+        // Enough attempts to exceed the dial-back rate limit.
+        for attempt in 0..7 {
+            world.join(JOINER, CONTACT);
+            world.advance(DIAL_BACK_TIMEOUT);
+            let JoinOutcome::Refused(refusal) = &world.outcomes(JOINER)[attempt] else {
+                panic!("attempt {attempt} should be refused");
+            };
+            assert_eq!(refusal.code, RefusalCode::DialBackTimeout);
+            assert!(!refusal.remedy().contains("advertisedHost"));
+        }
+        assert_eq!(world.nodes[CONTACT].dial_backs, 5);
+    }
+}
+
+#[test]
+fn joiner_stuck_behind_dial_backs_is_told_busy() {
+    let mut world = AdmissionNetwork::tls(5);
+    let host = world.nodes[JOINER].addr.ip();
+    for joiner in 1..5 {
+        world.stall_dial_back(joiner);
+        world.nodes[joiner].addr.set_ip(host);
+        world.join(joiner, CONTACT);
+    }
+    // Stand in for the last joiner's deadline, which expires while it's still queued.
+    world.with(CONTACT, |node| {
+        node.as_contact().handle_timeout(LinkId::accepted(4))
+    });
+    world.run();
+    assert_eq!(world.refusals_by(CONTACT), [(RefusalCode::Busy, None)]);
+}
+
+#[test]
+fn busy_contact_is_not_redialed_immediately() {
+    let mut world = AdmissionNetwork::plain(2);
+    world.stall_dial_back(JOINER);
+    world.join(JOINER, CONTACT);
+    let busy = Frame::Refused {
+        code: RefusalCode::Busy,
+        after_ms: 0,
+    };
+    world.inject(JOINER, LinkId::dialed(0), busy);
+    assert!(matches!(
+        world.outcomes(JOINER)[..],
+        [JoinOutcome::Busy {
+            after: RETRY_DELAY_MIN,
+            ..
+        }]
+    ));
 }
