@@ -32,9 +32,6 @@ use plan::LocalClusterPlan;
 use progress::{Progress, STALL_TIMEOUT};
 use view_matrix::MemberStateMatrix;
 
-/// How long to wait for each node to leave. A node may spend up to five seconds waiting for its
-/// peers.
-const LEAVE_TIMEOUT: Duration = Duration::from_secs(8);
 /// The minimum delay between polls with `--check`, which limits the precision of its timings.
 const CHECK_INTERVAL: Duration = Duration::from_millis(20);
 /// How often the table is refreshed.
@@ -232,7 +229,7 @@ impl LocalCluster<'_> {
                 matches!(child.try_wait(), Ok(None)).then_some((node, child))
             });
         for (node, child) in running.collect::<Vec<_>>() {
-            let deadline = Instant::now() + LEAVE_TIMEOUT;
+            let deadline = Instant::now() + STALL_TIMEOUT;
             let left = loop {
                 tokio::select! {
                     left = timeout_at(deadline, child.wait()) => break left,
@@ -250,7 +247,7 @@ impl LocalCluster<'_> {
                 Ok(Ok(status)) if status.success() => continue,
                 Ok(Ok(status)) => format!("failed while leaving ({status})"),
                 Ok(Err(error)) => format!("has an unknown exit status: {error}"),
-                Err(_) => format!("did not leave within {LEAVE_TIMEOUT:?}"),
+                Err(_) => format!("did not leave within {STALL_TIMEOUT:?}"),
             };
             return Err(node.error(&problem));
         }

@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// How long to wait for progress. This exceeds a node's longest delay between join attempts.
+/// How long to wait for progress. This exceeds a node's longest delay between join attempts, and
+/// the five seconds that a leaving node may spend waiting for its peers.
 pub(super) const STALL_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// The highest number of alive nodes seen so far, in each view and in all views together.
