@@ -191,6 +191,7 @@ mod tests {
     use crate::messaging::MessageLayer;
     use crate::runtime::clock::NodeClock;
     use crate::runtime::system::SystemRuntime;
+    use crate::state::shared::StateSetup;
     use crate::work::WorkTracker;
     use crate::{EVENTS_MAX, MessagingConfig, Node, NodeStopped, StopReason};
     use phalanx_gossip::member::{MemberId, Metadata, Role};
@@ -232,15 +233,18 @@ mod tests {
         let work = WorkTracker::default();
         let messaging = MessageLayer::new(id, None, options, clock.clone(), work.clone(), drop);
         let (commands, _) = mpsc::unbounded_channel();
-        Arc::new(NodeState::new(
+        Arc::new(NodeState::new(StateSetup {
             clock,
             core,
-            Arc::default(),
-            None,
+            tls: None,
+            cluster_size: 1,
+            datagram_errors: Arc::default(),
+            quic: None,
             work,
             messaging,
             commands,
-        ))
+            reloads: None,
+        }))
     }
 
     #[tokio::test(start_paused = true)]

@@ -254,12 +254,16 @@ impl CertReloader {
                 .as_mut()
                 .expect("only TLS nodes have certificate files");
             replace(rotation);
-            match rotation.offered() {
-                None => log_presented(rotation.current(), false),
-                Some(_) => {
-                    let (anchors, previous) = anchor_counts(rotation.current());
-                    tracing::info!(anchors, previous, "now trusting the new certificates");
-                }
+            let tls = rotation.current();
+            let (anchors, previous) = anchor_counts(tls);
+            if rotation.offered().is_some() {
+                tracing::info!(anchors, previous, "now trusting the new certificates");
+            } else {
+                tracing::info!(
+                    is_renewed = false, subject = %tls.subject(),
+                    until = %UtcDateTime(tls.not_after()), anchors, previous,
+                    "the certificate files are loaded"
+                );
             }
             Ok(())
         };
@@ -351,15 +355,8 @@ fn load_files(
     })
 }
 
-pub(crate) fn log_presented(tls: &TlsContext, is_renewed: bool) {
-    let subject = tls.subject();
-    let until = UtcDateTime(tls.not_after());
-    let (anchors, previous) = anchor_counts(tls);
-    tracing::info!(is_renewed, %subject, %until, anchors, previous, "the certificate files are loaded");
-}
-
 /// Returns how many certificates are trusted, and how many of those are no longer in the files.
-fn anchor_counts(tls: &TlsContext) -> (usize, usize) {
+pub(super) fn anchor_counts(tls: &TlsContext) -> (usize, usize) {
     (tls.anchor_count(), tls.previous_anchors().count())
 }
 

@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 use super::Driver;
-use crate::driver::cert_reload::log_presented;
+use crate::driver::cert_reload::anchor_counts;
 use crate::error::ReloadError;
 use crate::state::command::{ReloadOutcome, ReloadReplySender};
 use crate::transport::TransportSecurity;
@@ -90,7 +90,12 @@ impl Driver {
                 .and_then(|rotation| rotation.present(&leaf).then(|| rotation.current().clone()))
         };
         if let Some(tls) = presented {
-            log_presented(&tls, true);
+            let (anchors, previous) = anchor_counts(&tls);
+            tracing::info!(
+                is_renewed = true, subject = %tls.subject(),
+                until = %UtcDateTime(tls.not_after()), anchors, previous,
+                "the certificate files are loaded"
+            );
             self.dial_config
                 .security
                 .send_replace(TransportSecurity::Tls(tls));

@@ -10,6 +10,7 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use crate::error::StopReason;
+use crate::transport::LeafHash;
 use crate::transport::message_link::{LinkEnd, MessageLink};
 use phalanx_gossip::member::MemberId;
 use phalanx_gossip::wire::refusal::RefusalCode;
@@ -27,13 +28,13 @@ impl MessageLayer {
         LinkEnd::Closed
     }
 
-    pub(crate) fn connect_loopback(&self, _: Option<[u8; 32]>, _: &mut JoinSet<()>) {}
+    pub(crate) fn connect_loopback(&self, _: Option<LeafHash>, _: &mut JoinSet<()>) {}
 
     pub(crate) fn close_link(&self, _: &MemberId, _: LinkId, _: RefusalCode) -> bool {
         false
     }
 
-    pub(crate) fn set_certificate(&self, _: [u8; 32]) {}
+    pub(crate) fn set_certificate(&self, _: LeafHash) {}
 
     pub(crate) fn round_trip(&self, _: &MemberId) -> Option<Duration> {
         None

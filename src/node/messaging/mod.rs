@@ -55,6 +55,7 @@ pub use stats::{MessagingStats, RequestStats};
 
 use crate::runtime::clock::NodeClock;
 use crate::telemetry::log_limiter::LogLimiter;
+use crate::transport::LeafHash;
 use crate::work::{WorkGuard, WorkTracker};
 use phalanx_gossip::member::MemberId;
 use pool::Pool;
@@ -83,7 +84,7 @@ impl MessageLayer {
     /// Creates the layer, which will call `dial` whenever it needs a connection to a member.
     pub(crate) fn new(
         local: MemberId,
-        certificate: Option<[u8; 32]>,
+        certificate: Option<LeafHash>,
         options: MessagingConfig,
         clock: NodeClock,
         work: WorkTracker,

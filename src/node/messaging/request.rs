@@ -10,6 +10,7 @@ use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use crate::messaging::connection::{self, ByteStream, RemoteFailure};
+use crate::transport::LeafHash;
 use phalanx_common::ErrorChain;
 use phalanx_gossip::member::MemberId;
 
@@ -18,7 +19,7 @@ use phalanx_gossip::member::MemberId;
 pub(crate) struct VerifiedSender {
     pub(crate) id: MemberId,
     /// The SHA-256 hash of the peer's end-entity certificate, or `None` without TLS.
-    pub(crate) certificate: Option<[u8; 32]>,
+    pub(crate) certificate: Option<LeafHash>,
 }
 
 /// An incoming request or one-way message, as passed to a handler.

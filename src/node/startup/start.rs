@@ -21,11 +21,9 @@ use crate::messaging::MessageLayer;
 use crate::runtime::clock::NodeClock;
 use crate::runtime::listen_addr;
 use crate::runtime::traits::{NodeChange, NodeControl, NodeRuntime};
-use crate::security::rotation::CertRotation;
-#[cfg(feature = "messaging")]
 use crate::state::command::InternalCommand;
 use crate::state::incidents::ReloadTarget;
-use crate::state::shared::NodeState;
+use crate::state::shared::{NodeState, StateSetup};
 use crate::transport::quic::QuicEndpoint;
 use crate::transport::quic_fallback::QuicDialer;
 use crate::transport::tcp::{BindError, ClusterListener};
@@ -33,7 +31,7 @@ use crate::transport::udp::GossipSocket;
 use crate::transport::{Transport, TransportSecurity, tcp};
 use crate::work::WorkTracker;
 use phalanx_gossip::member::{MemberId, Role};
-use phalanx_protocol::crypto::RngSeed;
+use phalanx_protocol::crypto::{JoinToken, RngSeed};
 use phalanx_protocol::membership::{
     AddressStatus, EnvironmentChange, LocalMemberConfig, Membership, MembershipOptions,
 };
@@ -99,7 +97,7 @@ impl NodeConfig {
 }
 
 /// Everything that [`prepare`] acquires for a node.
-pub(crate) struct BoundSockets {
+pub(crate) struct NodeResources {
     pub(crate) clock: NodeClock,
     pub(crate) tls: Option<TlsContext>,
     /// The SHA-256 hash of the certificate files' contents, if TLS is enabled.
@@ -116,7 +114,7 @@ pub(crate) struct BoundSockets {
 }
 
 /// Loads the files, binds the sockets and chooses the address to advertise.
-pub(crate) async fn prepare(mut config: NodeConfig) -> Result<BoundSockets, StartError> {
+pub(crate) async fn prepare(mut config: NodeConfig) -> Result<NodeResources, StartError> {
     config.validate()?;
     let runtime = config.runtime();
     if config.member_id.is_none() {
@@ -163,7 +161,7 @@ pub(crate) async fn prepare(mut config: NodeConfig) -> Result<BoundSockets, Star
     };
     let mut options = membership_options(config, advertised, tls.as_ref(), token);
     options.local.quic = quic.map(|quic| quic.stats().port);
-    Ok(BoundSockets {
+    Ok(NodeResources {
         clock,
         tls,
         files_sha256,
@@ -205,127 +203,161 @@ pub(crate) async fn start<T>(
     Ok((node, result))
 }
 
-/// Builds a node from its resources. Nothing happens until the returned driver is run.
-pub(crate) fn assemble(config: &NodeConfig, resources: BoundSockets) -> (Node, Driver) {
-    let late_threshold = config.membership.probe_interval / 4;
-    let cluster_size = config.cluster_size.max(config.ready_members);
-    let reload_interval = config.reload_interval;
-    let trust_overlap = config.trust_overlap;
-    let files = tls_inputs(config);
-    let token = config.token.clone();
-    let BoundSockets {
-        clock,
-        tls,
-        files_sha256,
-        seed,
-        listener,
-        udp,
-        bound,
-        address,
-        dial_config,
-        options,
-        warnings,
-    } = resources;
-    for warning in warnings {
-        tracing::warn!("{warning}");
-    }
-    let LocalMemberConfig { id, advertised, .. } = &options.local;
-    let token = token.zip(options.token.clone());
-    let work = WorkTracker::default();
+/// Builds a node from its resources and spawns its background tasks.
+///
+/// The node starts accepting connections and watching its files right away, but takes no part in
+/// the membership protocol until the returned driver is run.
+pub(crate) fn assemble(config: &NodeConfig, resources: NodeResources) -> (Node, Driver) {
+    log_startup(&resources);
+    let (command_sender, commands) = mpsc::channel(COMMANDS_MAX);
     let (internal_sender, internal_commands) = mpsc::unbounded_channel();
-    #[cfg(feature = "messaging")]
-    let messaging = {
-        let driver = internal_sender.clone();
-        MessageLayer::new(
-            id.clone(),
-            options.certificate.map(|certificate| certificate.leaf),
-            config.messaging,
-            clock.clone(),
-            work.clone(),
-            // If the driver is gone, it has already stopped the layer and failed its callers.
-            move |to| drop(driver.send(InternalCommand::DialMessages(to))),
-        )
-    };
-    #[cfg(not(feature = "messaging"))]
-    let messaging = Arc::new(MessageLayer);
-    let choice = address.choice();
-    tracing::info!(node = %id, %bound, %advertised, tls = tls.is_some(), udp = udp.is_some(), quic = options.local.quic, "listening");
-    if choice.rule != Rule::Literal {
-        tracing::info!(
-            node = %id, addr = %advertised, rule = %choice.rule,
-            "selected the advertised address"
-        );
-    }
-    let mut core = Membership::new(clock.now(), options, seed);
-    if choice.status != AddressStatus::Known {
-        let first = EnvironmentChange::AdvertisedAddr(address.addr(), choice.status);
-        core.handle_environment_change(clock.now(), first);
-    }
-    let (reloads, requests) = mpsc::channel(REQUESTS_MAX);
-    let mut shared = NodeState::new(
-        clock.clone(),
-        core,
-        udp.as_ref().map(GossipSocket::errors).unwrap_or_default(),
-        dial_config.quic.as_ref().map(|quic| quic.stats()),
+    let (reload_sender, reload_requests) = mpsc::channel(REQUESTS_MAX);
+
+    let work = WorkTracker::default();
+    let messaging = message_layer(config, &resources, &work, internal_sender.clone());
+    let token = resources.options.token.clone();
+    let cert_files = tls_inputs(config).zip(resources.files_sha256);
+    let clock = resources.clock;
+    let udp = resources.udp;
+    let shared = Arc::new(NodeState::new(StateSetup {
+        clock: clock.clone(),
+        core: state_machine(
+            &clock,
+            resources.options,
+            resources.seed,
+            &resources.address,
+        ),
+        tls: resources.tls,
+        cluster_size: config.cluster_size,
+        datagram_errors: udp.as_ref().map(GossipSocket::errors).unwrap_or_default(),
+        quic: resources.dial_config.quic.as_ref().map(|quic| quic.stats()),
         work,
         messaging,
-        internal_sender,
-    );
-    shared.reloads = files.is_some().then_some(reloads);
-    shared.cluster_size = config.cluster_size;
-    let shared = Arc::new(shared);
-    *shared.rotation() = tls.map(CertRotation::new);
-    let reloader = files
-        .zip(files_sha256)
-        .map(|(inputs, loaded)| CertReloader {
-            inputs,
-            loaded,
-            last_failure: None,
-            interval: reload_interval,
-            overlap: trust_overlap,
-            clock: clock.clone(),
-            requests,
-            shared: Arc::clone(&shared),
-        });
-    let mut background = JoinSet::new();
+        commands: internal_sender,
+        reloads: cert_files.is_some().then_some(reload_sender),
+    }));
+
+    let reloader = cert_files.map(|(inputs, loaded)| CertReloader {
+        inputs,
+        loaded,
+        last_failure: None,
+        interval: config.reload_interval,
+        overlap: config.trust_overlap,
+        clock: clock.clone(),
+        requests: reload_requests,
+        shared: Arc::clone(&shared),
+    });
+    let background = spawn_background(config, &shared, token);
+    let driver = Driver::new(DriverSetup {
+        shared: Arc::clone(&shared),
+        clock,
+        listener: resources.listener,
+        udp,
+        dial_config: resources.dial_config,
+        commands,
+        internal_commands,
+        late_threshold: config.membership.probe_interval / 4,
+        expected_members: config.cluster_size.max(config.ready_members),
+        reloader,
+        address: resources.address,
+        background,
+        reload_interval: config.reload_interval,
+    });
+    (Node::new(shared, command_sender), driver)
+}
+
+fn log_startup(resources: &NodeResources) {
+    for warning in &resources.warnings {
+        tracing::warn!("{warning}");
+    }
+    let LocalMemberConfig {
+        id,
+        advertised,
+        quic,
+        ..
+    } = &resources.options.local;
+    let (tls, udp) = (resources.tls.is_some(), resources.udp.is_some());
+    tracing::info!(node = %id, bound = %resources.bound, %advertised, tls, udp, quic, "listening");
+    let rule = resources.address.choice().rule;
+    if rule != Rule::Literal {
+        tracing::info!(node = %id, addr = %advertised, %rule, "selected the advertised address");
+    }
+}
+
+/// Creates the state machine, telling it if the advertised address is still in doubt.
+fn state_machine(
+    clock: &NodeClock,
+    options: MembershipOptions,
+    seed: RngSeed,
+    address: &AddressWatcher,
+) -> Membership {
+    let mut core = Membership::new(clock.now(), options, seed);
+    let status = address.choice().status;
+    if status != AddressStatus::Known {
+        let change = EnvironmentChange::AdvertisedAddr(address.addr(), status);
+        core.handle_environment_change(clock.now(), change);
+    }
+    core
+}
+
+#[cfg(feature = "messaging")]
+fn message_layer(
+    config: &NodeConfig,
+    resources: &NodeResources,
+    work: &WorkTracker,
+    driver: mpsc::UnboundedSender<InternalCommand>,
+) -> Arc<MessageLayer> {
+    let options = &resources.options;
+    MessageLayer::new(
+        options.local.id.clone(),
+        options.certificate.map(|certificate| certificate.leaf),
+        config.messaging,
+        resources.clock.clone(),
+        work.clone(),
+        // If the driver is gone, it has already stopped the layer and failed its callers.
+        move |to| drop(driver.send(InternalCommand::DialMessages(to))),
+    )
+}
+
+#[cfg(not(feature = "messaging"))]
+fn message_layer(
+    _: &NodeConfig,
+    _: &NodeResources,
+    _: &WorkTracker,
+    _: mpsc::UnboundedSender<InternalCommand>,
+) -> Arc<MessageLayer> {
+    Arc::new(MessageLayer)
+}
+
+/// Spawns the messaging timers and the join token's watcher. [`Driver::new`] adds the tasks that
+/// report their results to the driver.
+fn spawn_background(
+    config: &NodeConfig,
+    shared: &Arc<NodeState>,
+    token: Option<JoinToken>,
+) -> JoinSet<()> {
+    let mut tasks = JoinSet::new();
     #[cfg(feature = "messaging")]
-    background.spawn(Arc::clone(&shared.messaging).run_timers());
-    if let Some((source, current)) = token {
-        let signal = Arc::clone(&shared.reload_signal);
-        let node = Arc::clone(&shared);
+    tasks.spawn(Arc::clone(&shared.messaging).run_timers());
+    if let Some((source, current)) = config.token.clone().zip(token) {
+        let node = Arc::clone(shared);
         let apply = move |token| {
             // The token only affects future joins, so there is no need to wake the driver.
             let changed = EnvironmentChange::JoinToken(token);
             node.core()
                 .handle_environment_change(node.clock.now(), changed);
         };
-        let node = Arc::clone(&shared);
-        background.spawn(source.watch(
+        let node = Arc::clone(shared);
+        tasks.spawn(source.watch(
             "the join token",
             current,
-            reload_interval,
-            signal,
+            config.reload_interval,
+            Arc::clone(&shared.reload_signal),
             apply,
             move |result| node.record_reload(ReloadTarget::JoinToken, result),
         ));
     }
-    let (sender, commands) = mpsc::channel(COMMANDS_MAX);
-    let driver = Driver::new(DriverSetup {
-        shared: Arc::clone(&shared),
-        clock,
-        listener,
-        udp,
-        dial_config,
-        commands,
-        internal_commands,
-        late_threshold,
-        cluster_size,
-        reloader,
-        address,
-        background,
-        reload_interval,
-    });
-    (Node::new(shared, sender), driver)
+    tasks
 }
 
 /// Binds the QUIC endpoint, if one is configured.

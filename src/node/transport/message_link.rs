@@ -7,6 +7,7 @@
 
 use tokio::sync::oneshot;
 
+use super::LeafHash;
 use super::link::DetachedStream;
 use super::quic::QuicConnection;
 use phalanx_gossip::wire::hello::ConnectionSide;
@@ -24,7 +25,7 @@ pub(crate) struct MessageLink {
     pub(crate) preamble: Vec<u8>,
     pub(crate) quic: Option<QuicConnection>,
     /// The SHA-256 hash of the certificate that this node presented.
-    pub(crate) certificate: Option<[u8; 32]>,
+    pub(crate) certificate: Option<LeafHash>,
 }
 
 /// How a message connection ended.

@@ -118,10 +118,7 @@ impl IncomingCall {
         if !self.accept() || !self.is_accepted {
             return false;
         }
-        let id = self.slot.id;
-        self.slot
-            .shared
-            .with(|state, now| state.session.release(now, id));
+        self.slot.release_credit();
         true
     }
 
@@ -156,38 +153,32 @@ impl IncomingCall {
     /// payload can't be decompressed, which closes the connection.
     #[must_use]
     pub fn begin(self) -> Option<(Bytes, Responder)> {
-        let (message, responder) = self.open(false)?;
+        let (message, responder) = self.open()?;
+        responder.slot.release_credit();
         responder.with_payload(message.decode())
     }
 
     /// Like [`IncomingCall::begin`], but decompresses large payloads on another thread.
     pub async fn begin_long(self) -> Option<(Bytes, Responder)> {
+        if !self.is_long() {
+            return self.begin();
+        }
+        let (message, responder) = self.open()?;
         // Hold the credit until slow decompression finishes. Otherwise the peer could start any
         // number of decompressions with just a few bytes.
-        let hold_credit = self.is_long();
-        let (message, responder) = self.open(hold_credit)?;
-        let CallSlot { shared, id, .. } = &responder.slot;
-        let decompressed = shared.decompress(message).await;
-        if hold_credit {
-            shared.with(|state, now| state.session.release(now, *id));
-        }
+        let decompressed = responder.slot.shared.decompress(message).await;
+        responder.slot.release_credit();
         responder.with_payload(decompressed)
     }
 
-    fn open(mut self, hold_credit: bool) -> Option<(EncodedPayload, Responder)> {
+    /// Accepts the call and takes its payload, which still counts against the peer's window.
+    fn open(mut self) -> Option<(EncodedPayload, Responder)> {
         if !self.accept() {
             return None;
         }
-        let id = self.slot.id;
-        let parked = self.slot.shared.with(|state, now| {
-            if !hold_credit {
-                state.session.release(now, id);
-            }
-            state.parked.remove(&id)
-        });
         if self.is_parked {
             // The caller may have just given up.
-            self.message.bytes = parked?;
+            self.message.bytes = self.slot.shared.lock().parked.remove(&self.slot.id)?;
         }
         let responder = Responder {
             slot: self.slot,
@@ -281,6 +272,12 @@ impl Responder {
 impl CallSlot {
     fn is_wanted(&self) -> bool {
         self.shared.lock().session.is_caller_waiting(self.id)
+    }
+
+    /// Stops counting the call's payload against the peer's window.
+    fn release_credit(&self) {
+        self.shared
+            .with(|state, now| state.session.release(now, self.id));
     }
 
     fn finish(&mut self, result: Result<EncodedPayload, RemoteFailure>) {

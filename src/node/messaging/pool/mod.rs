@@ -18,6 +18,7 @@ use tracing::{debug, trace};
 use super::connection::MessageChannel;
 use super::stats::MessagingStats;
 use crate::runtime::clock::NodeClock;
+use crate::transport::LeafHash;
 use crate::transport::dial_limit::DialLimit;
 use peer::{Connection, Dialer, Peer, WaiterId};
 use phalanx_common::Timestamp;
@@ -45,7 +46,7 @@ pub(super) struct Pool {
 struct State {
     local: MemberId,
     /// The SHA-256 hash of the node's current certificate, or `None` without TLS.
-    certificate: Option<[u8; 32]>,
+    certificate: Option<LeafHash>,
     dialer: Dialer,
     peers: BTreeMap<MemberId, Peer>,
     /// The member that each dial in progress is for.
@@ -66,7 +67,7 @@ struct State {
 impl Pool {
     pub(super) fn new(
         local: MemberId,
-        certificate: Option<[u8; 32]>,
+        certificate: Option<LeafHash>,
         clock: NodeClock,
         dialer: Dialer,
     ) -> Self {
@@ -195,13 +196,30 @@ impl Pool {
         });
     }
 
-    /// Adds a newly opened connection, which stays in the pool until the guard is dropped. See
-    /// [`Connection`] for the arguments.
+    /// Adds a connection on which this node presented `certificate`. It stays in the pool until the
+    /// guard is dropped.
     pub(super) fn add(
         &self,
         to: MemberId,
+        link: LinkId,
+        certificate: Option<LeafHash>,
+        channel: MessageChannel,
+    ) -> ConnectionGuard<'_> {
+        self.insert(to, Some(link), certificate, channel)
+    }
+
+    /// Like [`Self::add`], but for the node's in-memory connection to itself.
+    pub(super) fn add_loopback(&self, channel: MessageChannel) -> ConnectionGuard<'_> {
+        let local = self.state.lock().local.clone();
+        let (link, certificate) = (None, None);
+        self.insert(local, link, certificate, channel)
+    }
+
+    fn insert(
+        &self,
+        to: MemberId,
         link: Option<LinkId>,
-        certificate: Option<[u8; 32]>,
+        certificate: Option<LeafHash>,
         channel: MessageChannel,
     ) -> ConnectionGuard<'_> {
         self.update(|state| {
@@ -237,7 +255,7 @@ impl Pool {
     }
 
     /// Starts replacing the connections on which this node presented any other certificate.
-    pub(super) fn set_certificate(&self, leaf: [u8; 32]) {
+    pub(super) fn set_certificate(&self, leaf: LeafHash) {
         self.update(|state| {
             if state.certificate.replace(leaf) != Some(leaf) {
                 for peer in state.peers.values_mut() {

@@ -19,6 +19,7 @@ use tokio::sync::oneshot;
 use tracing::trace;
 
 use crate::messaging::connection::MessageChannel;
+use crate::transport::LeafHash;
 use phalanx_common::Timestamp;
 use phalanx_gossip::member::MemberId;
 use phalanx_gossip::wire::refusal::RefusalCode;
@@ -48,7 +49,7 @@ pub(super) struct Peer {
     id: MemberId,
     has_lower_id: bool,
     /// The certificate that this node currently presents.
-    certificate: Option<[u8; 32]>,
+    certificate: Option<LeafHash>,
     connections: Vec<Connection>,
     waiters: BTreeMap<WaiterId, Waiter>,
     dial: Dial,
@@ -60,7 +61,7 @@ pub(super) struct Connection {
     /// `None` for the node's connection to itself.
     pub(super) link: Option<LinkId>,
     /// The SHA-256 hash of the certificate that this node presented in the handshake, if any.
-    certificate: Option<[u8; 32]>,
+    certificate: Option<LeafHash>,
     /// Whether we know that the channel no longer accepts calls. If the member closed it, we find
     /// out when the next caller tries to use it.
     is_closing: bool,
@@ -88,7 +89,7 @@ impl Peer {
     pub(super) fn new(
         id: &MemberId,
         local: &MemberId,
-        certificate: Option<[u8; 32]>,
+        certificate: Option<LeafHash>,
         dialer: Dialer,
     ) -> Self {
         Self {
@@ -275,7 +276,7 @@ impl Peer {
     pub(super) fn add(
         &mut self,
         link: Option<LinkId>,
-        certificate: Option<[u8; 32]>,
+        certificate: Option<LeafHash>,
         channel: MessageChannel,
     ) {
         if self.is_stalled() {
@@ -319,7 +320,7 @@ impl Peer {
         }
     }
 
-    pub(super) fn set_certificate(&mut self, leaf: [u8; 32]) {
+    pub(super) fn set_certificate(&mut self, leaf: LeafHash) {
         self.certificate = Some(leaf);
         if self.is_outdated() {
             self.start_dial();
@@ -387,7 +388,7 @@ impl Connection {
         self.link.is_some_and(|link| !link.is_dialed())
     }
 
-    fn is_outdated(&self, current: Option<[u8; 32]>) -> bool {
+    fn is_outdated(&self, current: Option<LeafHash>) -> bool {
         self.certificate.is_some() && self.certificate != current
     }
 

@@ -21,8 +21,8 @@ use phalanx_protocol::membership::hedge_at;
 
 const MINUTE: Duration = Duration::from_secs(60);
 /// The node's certificate before and after a renewal.
-const FIRST: [u8; 32] = [0; 32];
-const RENEWED: [u8; 32] = [1; 32];
+const FIRST: LeafHash = [0; 32];
+const RENEWED: LeafHash = [1; 32];
 
 /// A pool with running timers, and the member that it talks to.
 struct Fixture {
@@ -71,11 +71,18 @@ impl Fixture {
         self.pool.handle_dial_failed(LinkId::dialed(number), code);
     }
 
-    fn open(&self, link: LinkId, certificate: [u8; 32]) -> Opened<'_> {
-        self.add(Some(link), Some(certificate))
+    fn open(&self, link: LinkId, certificate: LeafHash) -> Opened<'_> {
+        self.open_with(|channel| {
+            self.pool
+                .add(self.peer.clone(), link, Some(certificate), channel)
+        })
     }
 
-    fn add(&self, link: Option<LinkId>, certificate: Option<[u8; 32]>) -> Opened<'_> {
+    fn open_loopback(&self) -> Opened<'_> {
+        self.open_with(|channel| self.pool.add_loopback(channel))
+    }
+
+    fn open_with<'a>(&self, add: impl FnOnce(MessageChannel) -> ConnectionGuard<'a>) -> Opened<'a> {
         let io = MessageIo {
             io: Box::new(tokio::io::duplex(1).0),
             buffered: Vec::new(),
@@ -88,7 +95,7 @@ impl Fixture {
         let (channel, task) = connection::open(io, options, Arc::new(NoHandlers), runtime);
         Opened {
             channel: channel.clone(),
-            _guard: self.pool.add(self.peer.clone(), link, certificate, channel),
+            _guard: add(channel),
             _task: task.boxed(),
         }
     }
@@ -409,7 +416,7 @@ async fn closing_one_loopback_connection_keeps_other() {
     let test = Fixture::new("b");
     let caller = test.call(MINUTE);
     assert_eq!(test.take_dials(), 1);
-    let (first, second) = (test.add(None, None), test.add(None, None));
+    let (first, second) = (test.open_loopback(), test.open_loopback());
     assert!(caller.gets(&first));
     test.pool.set_certificate(RENEWED);
     drop(second);

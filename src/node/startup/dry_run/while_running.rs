@@ -11,7 +11,7 @@ use crate::config::NodeConfig;
 use crate::driver::dry_run::report::DryRunAttempt;
 use crate::error::StartError;
 use crate::runtime::traits::NodeRuntime;
-use crate::startup::start::{BoundSockets, prepare};
+use crate::startup::start::{NodeResources, prepare};
 use crate::transport::Transport;
 use crate::transport::tcp::BindError;
 use phalanx_gossip::wire::refusal::RefusalCode;
@@ -20,7 +20,7 @@ use phalanx_gossip::wire::refusal::RefusalCode;
 /// original bind error is returned as well.
 pub(super) async fn prepare_with_fallback_port(
     config: &NodeConfig,
-) -> Result<(BoundSockets, Option<BindError>), StartError> {
+) -> Result<(NodeResources, Option<BindError>), StartError> {
     match prepare(config.clone()).await {
         Err(StartError::Bind(in_use)) if in_use.source.kind() == io::ErrorKind::AddrInUse => {
             let fallback = NodeConfig {
