@@ -20,9 +20,8 @@
 
 use std::time::Duration;
 
-use super::final_check::{CheckLength, FinalCheck};
-use crate::swim::state::index::MemberIndex;
-use crate::swim::state::suspicion::{Suspicion, Suspicions};
+use super::final_check::CheckLength;
+use crate::swim::state::suspicion::Suspicion;
 use crate::swim::{MASS_FAILURE_MIN, SMALL_CLUSTER_MAX, SwimConfig};
 use phalanx_common::Timestamp;
 
@@ -41,67 +40,46 @@ pub(crate) fn window(config: &SwimConfig, n: usize) -> Duration {
     }
 }
 
-impl Suspicion {
-    /// Returns the latest time at which a batch containing this suspicion can begin.
-    fn batch_limit(&self) -> Timestamp {
-        let timeout = &self.timeout;
-        let longest = match timeout.confirmations_max {
-            // Plain SWIM uses a single fixed timeout.
-            0 => timeout.ceiling,
-            _ => timeout.ceiling.max(timeout.floor + timeout.floor / 4),
-        };
-        (self.deadline() + timeout.batch_window).min(self.check_start(longest))
+/// Returns when the batch should start, or `None` if the due suspicions shouldn't be held back.
+///
+/// A batch contains the suspicions that are due, plus any later ones that all of it can afford to
+/// wait for. `waiting` must be ordered by deadline.
+pub(crate) fn hold_until<'a>(
+    now: Timestamp,
+    mut waiting: impl Iterator<Item = &'a Suspicion>,
+) -> Option<Timestamp> {
+    let first = waiting.next()?;
+    let mut last_at = first.deadline();
+    let mut limit = latest_start(first);
+    let mut len = 1;
+    for suspicion in waiting {
+        let deadline = suspicion.deadline();
+        if deadline > now.max(limit) {
+            break;
+        }
+        last_at = deadline;
+        limit = limit.min(latest_start(suspicion));
+        len += 1;
+    }
+    (last_at > now && len >= MASS_FAILURE_MIN).then_some(last_at)
+}
+
+/// Chooses a suspicion's final check, given how many suspicions in its batch are fully confirmed.
+pub(crate) fn check_length(suspicion: &Suspicion, confirmed: usize) -> CheckLength {
+    if confirmed > FULL_CHECKS_MAX && suspicion.is_fully_confirmed() {
+        CheckLength::Short
+    } else {
+        CheckLength::Full
     }
 }
 
-impl Suspicions {
-    /// Starts the final checks for the next batch if it is due.
-    pub(crate) fn start_batch(&mut self, now: Timestamp) {
-        if self.next_batch_at().is_none_or(|at| at > now) {
-            return;
-        }
-        self.batch_at = None;
-        let mut batch = self.next_batch(now);
-        let last_at = batch.last().map(|(deadline, _)| *deadline);
-        if last_at > Some(now) && batch.len() >= MASS_FAILURE_MIN {
-            self.batch_at = last_at;
-            return;
-        }
-        batch.retain(|(deadline, _)| *deadline <= now);
-        let confirmed = batch
-            .iter()
-            .filter(|(_, index)| self.running[index].is_fully_confirmed());
-        let is_large = confirmed.count() > FULL_CHECKS_MAX;
-        for (_, index) in batch {
-            self.change(index, |suspicion| {
-                let length = if is_large && suspicion.is_fully_confirmed() {
-                    CheckLength::Short
-                } else {
-                    CheckLength::Full
-                };
-                suspicion.check = Some(FinalCheck::new(now, length));
-            });
-        }
-    }
-
-    /// Collects the suspicions that are due, plus any later ones that the whole batch can afford to
-    /// wait for.
-    fn next_batch(&self, now: Timestamp) -> Vec<(Timestamp, MemberIndex)> {
-        let mut batch = Vec::new();
-        let mut limit = None;
-        for &(deadline, index) in &self.waiting {
-            if limit.is_some_and(|limit| deadline > now.max(limit)) {
-                break;
-            }
-            let own_limit = self.running[&index].batch_limit();
-            limit = Some(own_limit.min(limit.unwrap_or(own_limit)));
-            batch.push((deadline, index));
-        }
-        batch
-    }
-
-    pub(crate) fn next_batch_at(&self) -> Option<Timestamp> {
-        self.batch_at
-            .or_else(|| self.waiting.first().map(|(deadline, _)| *deadline))
-    }
+/// Returns the latest time at which a batch containing `suspicion` can begin.
+fn latest_start(suspicion: &Suspicion) -> Timestamp {
+    let timeout = &suspicion.timeout;
+    let longest = match timeout.confirmations_max {
+        // Plain SWIM uses a single fixed timeout.
+        0 => timeout.ceiling,
+        _ => timeout.ceiling.max(timeout.floor + timeout.floor / 4),
+    };
+    (suspicion.deadline() + timeout.batch_window).min(suspicion.check_start(longest))
 }

@@ -166,9 +166,9 @@ impl ProbeHandler<'_> {
         }
     }
 
-    /// Handles a new public suspicion, starting a burst if a different member became suspect
+    /// Records a new public suspicion, starting a burst if a different member became suspect
     /// recently and hasn't refuted.
-    pub(crate) fn handle_suspicion(&mut self, suspect: MemberIndex) {
+    pub(crate) fn start_burst_after_suspicion(&mut self, suspect: MemberIndex) {
         let now = self.now;
         let view = self.sender.view;
         let interval = self.sender.context.config.effective_probe_interval();

@@ -1,7 +1,7 @@
 //! The larger additions to SWIM's and Lifeguard's failure detection.
 //!
 //! Each module explains the problem it solves and names a test that fails without it. Extensions
-//! are ordinary methods called directly by the core protocol, and can't be disabled.
+//! are ordinary functions called directly by the core protocol, and can't be disabled.
 
 pub(super) mod batch;
 pub(super) mod burst;

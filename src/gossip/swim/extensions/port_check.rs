@@ -44,7 +44,6 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::event::DeathCause;
 use crate::member::Generation;
 use crate::swim::probe::pings::PingPurpose;
 use crate::swim::probe::prober::{ProbeHandler, ProbeResult};
@@ -188,14 +187,11 @@ impl ProbeHandler<'_> {
         }
     }
 
-    /// Returns the cause to report for a suspect that failed its final check. An accusation doesn't
-    /// say why a member died, so only this node's own evidence can show that the process exited.
-    pub(crate) fn death_cause(&self, suspect: MemberIndex) -> DeathCause {
-        let is_proven = self.sender.view.suspicions.is_proven(suspect);
-        match self.evidence(suspect).map(|evidence| evidence.strength) {
-            Some(EvidenceStrength::Proof) if is_proven => DeathCause::ProcessExited,
-            _ => DeathCause::Unresponsive,
-        }
+    /// Returns whether this node itself saw the member's connection close without a `Bye`, and that
+    /// evidence still stands.
+    pub(crate) fn saw_connection_close(&self, member: MemberIndex) -> bool {
+        self.evidence(member)
+            .is_some_and(|evidence| evidence.strength == EvidenceStrength::Proof)
     }
 
     /// Repeats the port check if there is still evidence that the process has exited. Call this

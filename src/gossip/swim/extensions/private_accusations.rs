@@ -21,7 +21,6 @@ use crate::swim::probe::in_flight::{Probe, ProbeCause};
 use crate::swim::probe::pings::PingPurpose;
 use crate::swim::probe::prober::{ProbeHandler, Prober};
 use crate::swim::state::index::MemberIndex;
-use crate::swim::state::suspicion::Suspicions;
 use phalanx_common::Timestamp;
 
 impl Prober {
@@ -61,17 +60,5 @@ impl ProbeHandler<'_> {
             let nonce = self.nonce(relay, PingPurpose::Check);
             self.sender.ping_req(relay, suspect, nonce);
         }
-    }
-}
-
-impl Suspicions {
-    pub(crate) fn set_private(&mut self, index: MemberIndex) {
-        self.change(index, |suspicion| suspicion.is_private = true);
-    }
-
-    /// Returns whether this node has neither gossiped the suspicion nor heard it from anyone else.
-    pub(crate) fn is_private(&self, index: MemberIndex) -> bool {
-        self.get(index)
-            .is_some_and(|suspicion| suspicion.is_private)
     }
 }

@@ -1,8 +1,8 @@
 //! Unit tests for suspicion timeouts, final checks and batching.
 
 use super::*;
-use crate::swim::extensions::final_check::{CheckLength, SuspicionStep};
-use crate::swim::state::suspicion::{SuspicionTimeout, Suspicions, ln, log10};
+use crate::swim::extensions::final_check::CheckLength;
+use crate::swim::state::suspicion::{SuspicionStep, SuspicionTimeout, Suspicions, ln, log10};
 
 /// Returns the timeout for a cluster sized so that `k` confirmations count.
 fn timeout_for(k: usize) -> SuspicionTimeout {
@@ -113,7 +113,7 @@ fn steps(suspicions: &mut Suspicions) -> Vec<(u64, SuspicionStep)> {
 }
 
 fn step(suspicions: &mut Suspicions, now: Timestamp) -> Option<SuspicionStep> {
-    suspicions.start_batch(now);
+    suspicions.start_final_checks(now);
     suspicions.step(now)
 }
 
