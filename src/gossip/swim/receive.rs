@@ -1,15 +1,25 @@
 //! The entry points for records and accusations, whether they arrive by gossip, sync or join.
+//!
+//! See [`super::state::apply`] for a table of the precedence rules.
 
 use super::probe::awareness::HealthEvent;
+use super::state::index::MemberIndex;
 use super::state::verify::{RecordRejection, RecordVerifier, VerifiedRecord};
 use super::{MEMBERS_MAX, Member, Swim};
 use crate::member::{MemberState, MemberVersion};
 use crate::wire::update::{AccusationKind, AccusationRef, RecordRef};
 use phalanx_common::Timestamp;
 
+/// What became of a record that wasn't rejected.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum RecordOutcome {
+    /// The record was stored or, if it describes this node, refuted.
+    Applied,
+    Ignored,
+}
+
 impl Swim {
-    /// Verifies and applies a record, unless it's stale or the table is full. Returns whether
-    /// anything changed.
+    /// Verifies and applies a record, unless it's stale or the table is full.
     ///
     /// `remote` is the member's version according to `from`, which only differs from the record's
     /// version if a page marks the member suspect or dead.
@@ -20,48 +30,76 @@ impl Swim {
         record: &RecordRef<'_>,
         remote: MemberVersion,
         verifier: &mut dyn RecordVerifier,
-    ) -> Result<bool, RecordRejection> {
+    ) -> Result<RecordOutcome, RecordRejection> {
         if !remote.state.is_live() {
             self.view.untrusted.remove_if_superseded(record.id, &remote);
         }
         let index = self.view.members.find(record.id);
         if !self.view.is_new_record(record, index) {
-            return Ok(false);
+            return Ok(RecordOutcome::Ignored);
         }
         if record.id == self.view.local.id().as_str() {
-            let record = VerifiedRecord::new(record, None, verifier)?;
-            let has_refuted = self
-                .view
-                .local
-                .handle_record(now, &mut self.context, &record);
-            if has_refuted {
-                self.publish_refutation(now);
-            }
-            return Ok(has_refuted);
+            self.receive_local_record(now, record, verifier)
+        } else {
+            self.receive_remote_record(now, from, index, record, remote, verifier)
         }
+    }
 
+    /// Handles a record that carries this node's id but conflicts with its current record.
+    fn receive_local_record(
+        &mut self,
+        now: Timestamp,
+        record: &RecordRef<'_>,
+        verifier: &mut dyn RecordVerifier,
+    ) -> Result<RecordOutcome, RecordRejection> {
+        let record = VerifiedRecord::new(record, None, verifier)?;
+        let local = &mut self.view.local;
+        let has_refuted = local.handle_record(now, &mut self.context, &record);
+        if !has_refuted {
+            return Ok(RecordOutcome::Ignored);
+        }
+        self.publish_refutation(now);
+        Ok(RecordOutcome::Applied)
+    }
+
+    /// Handles a new record for another member. `index` is `None` if the member is unknown.
+    fn receive_remote_record(
+        &mut self,
+        now: Timestamp,
+        from: &str,
+        index: Option<MemberIndex>,
+        record: &RecordRef<'_>,
+        remote: MemberVersion,
+        verifier: &mut dyn RecordVerifier,
+    ) -> Result<RecordOutcome, RecordRejection> {
         let current = index.map(|index| self.view.members.member(index));
         let state = current.map(Member::state);
         // A peer's tombstone neither adds a member nor turns a leave into a death.
         if state.is_none() && !remote.state.is_live()
             || state == Some(MemberState::Left) && remote.state == MemberState::Dead
         {
-            return Ok(false);
+            return Ok(RecordOutcome::Ignored);
         }
         let is_live = state.is_some_and(MemberState::is_live);
         let is_joining = !is_live && remote.state.is_live();
         if is_joining && self.view.members.live_len() >= MEMBERS_MAX {
             self.context.stats.members_refused += 1;
-            return Ok(false);
+            return Ok(RecordOutcome::Ignored);
         }
-        let record =
-            VerifiedRecord::new(record, current, verifier).inspect_err(
-                |rejection| match rejection {
-                    RecordRejection::Untrusted if is_joining => self.view.untrusted.update(record),
-                    RecordRejection::OtherKey => self.accuse_predecessor(now, from, record),
-                    _ => {}
-                },
-            )?;
+
+        // Verification comes last, as the verifier relies on an accepted record being stored.
+        let record = match VerifiedRecord::new(record, current, verifier) {
+            Ok(record) => record,
+            Err(RecordRejection::Untrusted) if is_joining => {
+                self.view.untrusted.update(record);
+                return Err(RecordRejection::Untrusted);
+            }
+            Err(RecordRejection::OtherKey) => {
+                self.accuse_predecessor(now, from, record);
+                return Err(RecordRejection::OtherKey);
+            }
+            Err(rejection) => return Err(rejection),
+        };
 
         match index {
             Some(index) if !is_live && remote.state == MemberState::Dead => {
@@ -72,7 +110,7 @@ impl Swim {
                 self.handle_change(now, index, change);
             }
         }
-        Ok(true)
+        Ok(RecordOutcome::Applied)
     }
 
     /// Applies an accusation and returns whether anything changed.
