@@ -52,58 +52,57 @@ impl Membership {
             // We've closed the connection, but the peer hasn't noticed yet.
             return Ok(());
         };
-        match (owner, self.links.authenticated(link), frame) {
-            (LinkOwner::Messages(..), ..) => {}
-            (.., Frame::Refused { code, after_ms }) => {
-                let after = Duration::from_millis(after_ms.into());
-                self.links.close(
-                    &mut self.context,
-                    link,
-                    LinkClosure::Refused { code, after },
-                );
-            }
-            (LinkOwner::Member(_), _, frame) => self.handle_member_frame(link, frame)?,
-            (.., Frame::Bye) => self.links.close(&mut self.context, link, LinkClosure::Bye),
-            (LinkOwner::OutgoingJoin(_) | LinkOwner::IncomingJoin, Some(join), _)
-                if !self.certificates().is_still_valid(join.peer()) =>
-            {
-                self.restart_join(link);
-            }
-            // Until the peer is a member, unknown frames count towards the handshake's size limit.
-            (_, None, frame) | (.., frame @ Frame::Unknown { .. }) => {
-                let cache = self.identities.cache();
-                let step = self.links.handle_handshake_frame(
-                    &self.context,
-                    &self.local,
-                    cache,
-                    link,
-                    frame,
-                )?;
-                self.advance_handshake(link, step)?;
-            }
-            (LinkOwner::OutgoingJoin(_), Some(link), frame) => {
-                let link = link.clone();
-                self.as_joiner().handle_frame(&link, frame)?;
-            }
-            (LinkOwner::IncomingJoin, Some(link), frame) => {
-                let link = link.clone();
+        if matches!(owner, LinkOwner::Messages(..)) {
+            // The driver has taken over the connection.
+            return Ok(());
+        }
+        if let Frame::Refused { code, after_ms } = frame {
+            let after = Duration::from_millis(after_ms.into());
+            let end = LinkClosure::Refused { code, after };
+            self.links.close(&mut self.context, link, end);
+            return Ok(());
+        }
+        if matches!(owner, LinkOwner::Member(_)) {
+            return Ok(self.handle_member_frame(link, frame)?);
+        }
+        if matches!(frame, Frame::Bye) {
+            self.links.close(&mut self.context, link, LinkClosure::Bye);
+            return Ok(());
+        }
+        if self.is_untrusted_join(link) {
+            self.restart_join(link);
+            return Ok(());
+        }
+        // Until the peer is a member, unknown frames count towards the handshake's size limit.
+        if matches!(frame, Frame::Unknown { .. }) {
+            return self.handle_handshake_frame(link, frame);
+        }
+        let Some(link) = self.links.authenticated(link).cloned() else {
+            return self.handle_handshake_frame(link, frame);
+        };
+        match owner {
+            LinkOwner::OutgoingJoin(_) => self.as_joiner().handle_frame(&link, frame)?,
+            LinkOwner::IncomingJoin => {
                 if self.as_contact().handle_frame(&link, frame)? == JoinProgress::Admitted {
-                    self.outgoing.record_other_source();
-                    self.discovery.handle_peer_joined();
-                    self.open_member_link(&link);
+                    self.complete_incoming_join(&link);
                 }
             }
-            (
-                LinkOwner::Accepted
-                | LinkOwner::OldAddress { .. }
-                | LinkOwner::DialBack(_)
-                | LinkOwner::Check { .. }
-                | LinkOwner::MemberDial(_)
-                | LinkOwner::MessageDial(_),
-                ..,
-            ) => return Err(RefusalCode::ProtocolViolation),
+            _ => return Err(RefusalCode::ProtocolViolation),
         }
         Ok(())
+    }
+
+    fn handle_handshake_frame(&mut self, link: LinkId, frame: Frame) -> Result<(), RefusalCode> {
+        let (links, cache) = (&mut self.links, self.identities.cache());
+        let step = links.handle_handshake_frame(&self.context, &self.local, cache, link, frame)?;
+        self.advance_handshake(link, step)
+    }
+
+    /// Records that we've admitted a joiner, and keeps its connection as a member connection.
+    fn complete_incoming_join(&mut self, link: &AuthenticatedLink) {
+        self.outgoing.record_other_source();
+        self.discovery.handle_peer_joined();
+        self.open_member_link(link);
     }
 }
 
@@ -258,14 +257,21 @@ impl Membership {
     /// Restarts the joins whose peers we can no longer vouch for, even if they stay silent.
     pub(crate) fn restart_untrusted_joins(&mut self) {
         for link in self.links.ids() {
-            if let Some(LinkOwner::OutgoingJoin(_) | LinkOwner::IncomingJoin) =
-                self.links.owner(link)
-                && let Some(join) = self.links.authenticated(link)
-                && !self.certificates().is_still_valid(join.peer())
-            {
+            if self.is_untrusted_join(link) {
                 self.restart_join(link);
             }
         }
+    }
+
+    /// Returns whether `link` carries a join whose authenticated peer we can no longer vouch for.
+    fn is_untrusted_join(&self, link: LinkId) -> bool {
+        let Some(LinkOwner::OutgoingJoin(_) | LinkOwner::IncomingJoin) = self.links.owner(link)
+        else {
+            return false;
+        };
+        self.links
+            .authenticated(link)
+            .is_some_and(|join| !self.certificates().is_still_valid(join.peer()))
     }
 
     /// Makes a join start over, so that a new handshake either verifies the peer again or tells it
