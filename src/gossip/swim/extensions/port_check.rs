@@ -178,13 +178,22 @@ impl ProbeHandler<'_> {
     /// Handles another member's `Dead` accusation by checking the port, unless there is already
     /// evidence about this member.
     pub(crate) fn handle_death_accusation(&mut self, member: MemberIndex) {
-        if self.evidence(member).is_none() {
-            let ttl = self.sender.context.config.effective_probe_interval();
-            self.record_evidence(member, EvidenceStrength::Confirmation, ttl);
-            if self.start_port_check(member, true).is_none() {
-                self.prober.ports.evidence.remove(&member);
-            }
+        if self.evidence(member).is_some() {
+            return;
         }
+        let Some(check) = self.register_port_check(member) else {
+            self.prober.ports.evidence.remove(&member);
+            return;
+        };
+        let ttl = self.sender.context.config.effective_probe_interval();
+        self.record_evidence(member, EvidenceStrength::Confirmation, ttl);
+        self.sender.context.push(SwimAction::CheckPort {
+            to: self.sender.view.members.member(member).id().clone(),
+            check,
+            // The accuser has either found the port closed or already waited longer than we would.
+            wait: Duration::ZERO,
+            is_remote_accusation: true,
+        });
     }
 
     /// Returns whether this node itself saw the member's connection close without a `Bye`, and that
@@ -205,7 +214,19 @@ impl ProbeHandler<'_> {
     /// Starts a port check on a live member. Returns the check's id, or `None` if it wasn't
     /// started.
     pub(crate) fn check_port(&mut self, member: MemberIndex) -> Option<u64> {
-        self.start_port_check(member, false)
+        let check = self.register_port_check(member)?;
+        let wait = if self.may_have_exited(member) {
+            CLOSING_TIME
+        } else {
+            Duration::ZERO
+        };
+        self.sender.context.push(SwimAction::CheckPort {
+            to: self.sender.view.members.member(member).id().clone(),
+            check,
+            wait,
+            is_remote_accusation: false,
+        });
+        Some(check)
     }
 
     pub(crate) fn handle_port(&mut self, check: u64, state: PortState) -> Option<ProbeResult> {
@@ -300,31 +321,16 @@ impl ProbeHandler<'_> {
             .is_some_and(ProcessExitEvidence::suggests_exit)
     }
 
-    fn start_port_check(&mut self, member: MemberIndex, is_remote_accusation: bool) -> Option<u64> {
+    /// Returns the id for a check that the caller is about to request, or `None` if it can't start.
+    fn register_port_check(&mut self, member: MemberIndex) -> Option<u64> {
         let view = self.sender.view;
         let has_capacity = self.prober.ports.running.len() < PORT_CHECKS_MAX;
         let is_live = view.members.version(member).state.is_live();
         if !is_live || view.local.has_left() || !has_capacity {
             return None;
         }
-        // There is no need to wait after a remote accusation. The accuser has either found the port
-        // closed or already waited much longer than we would.
-        let is_closing = !is_remote_accusation && self.may_have_exited(member);
-        let wait = if is_closing {
-            CLOSING_TIME
-        } else {
-            Duration::ZERO
-        };
         self.prober.ports.last_check += 1;
         let check = self.prober.ports.last_check;
-        let to = view.members.member(member).id().clone();
-        let action = SwimAction::CheckPort {
-            to,
-            check,
-            wait,
-            is_remote_accusation,
-        };
-        self.sender.context.push(action);
         self.prober.ports.running.insert(check, (member, self.now));
         Some(check)
     }

@@ -133,8 +133,10 @@ impl Fixture {
     ) -> Result<(), ProtocolViolation> {
         let last = part == Part::Last;
         let request = self.input(|node| {
-            let is_ack = matches!(reply, Reply::Ack { .. });
-            node.links.record_received(&mut node.context, link, is_ack);
+            match reply {
+                Reply::Ack { .. } => node.links.record_ack(&mut node.context, link),
+                _ => node.links.record_received(&mut node.context, link),
+            }
             node.requests.receive(&node.context, link, id, reply, last)
         })?;
         let notice = if last { Notice::Done } else { Notice::Part };
@@ -458,7 +460,7 @@ fn arriving_bytes_prevent_a_stall() {
     fixture.request("a");
     for _ in 0..10 {
         fixture.advance(1_400);
-        fixture.input(|node| node.links.record_received(&mut node.context, link, false));
+        fixture.input(|node| node.links.record_received(&mut node.context, link));
     }
     assert_eq!((fixture.take_notices(), fixture.dials.len()), (vec![], 0));
 }
