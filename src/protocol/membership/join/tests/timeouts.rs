@@ -10,6 +10,10 @@ use phalanx_gossip::wire::frame::Request;
 const CONTACT: usize = 0;
 const JOINER: usize = 1;
 const SECOND: Duration = Duration::from_secs(1);
+const DIAL_BACK_TIMED_OUT: (RefusalCode, Option<RefusalCode>) = (
+    RefusalCode::DialBackTimeout,
+    Some(RefusalCode::HandshakeTimeout),
+);
 
 /// Starts a join that is accepted but never gets its last page.
 pub(super) fn start_unfinished_join(world: &mut AdmissionNetwork) {
@@ -223,4 +227,57 @@ fn busy_contact_is_not_redialed_immediately() {
             ..
         }]
     ));
+}
+
+/// After a pause, the driver delivers what happened to its connections before it fires any timers.
+#[test]
+fn dial_back_lost_after_deadline_has_timed_out() {
+    for mut world in AdmissionNetwork::both(2) {
+        world.stall_dial_back(JOINER);
+        world.join(JOINER, CONTACT);
+        world.now += DIAL_BACK_TIMEOUT;
+        let lost = Refusal::by_peer(world.nodes[JOINER].addr, RefusalCode::Unreachable);
+        world.with(CONTACT, |node| {
+            node.handle_dial_error(node.context.now, LinkId::dialed(0), lost, None);
+        });
+        world.run();
+        assert_eq!(world.refusals_of(JOINER), [DIAL_BACK_TIMED_OUT]);
+    }
+}
+
+/// Runs a join until the contact point has dialed back, leaving the dial's outcome in the queue.
+fn join_until_dial_back(world: &mut AdmissionNetwork) {
+    world.start_join(JOINER, CONTACT);
+    while world.nodes[CONTACT].dial_backs == 0 {
+        assert!(world.step(), "the contact point should dial back");
+    }
+}
+
+#[test]
+fn dial_back_after_joiner_gave_up_has_timed_out() {
+    for mut world in AdmissionNetwork::both(2) {
+        join_until_dial_back(&mut world);
+        let dial_back = std::mem::take(&mut world.queue);
+        // The contact point hasn't heard that the joiner gave up when its dial-back is answered.
+        world.nodes[CONTACT].is_down = true;
+        world.with(JOINER, |node| {
+            node.links.set_deadline(LinkId::dialed(0), node.context.now);
+        });
+        world.advance(SECOND);
+        world.nodes[CONTACT].is_down = false;
+        world.queue = dial_back;
+        world.run();
+        assert_eq!(world.refusals_by(CONTACT), [DIAL_BACK_TIMED_OUT]);
+    }
+}
+
+#[test]
+fn joiner_too_busy_for_dial_back_is_postponed() {
+    for mut world in AdmissionNetwork::both(2) {
+        join_until_dial_back(&mut world);
+        let code = RefusalCode::Busy;
+        let busy = Frame::Refused { code, after_ms: 0 };
+        world.inject(CONTACT, LinkId::dialed(0), busy);
+        assert_eq!(world.refusals_of(JOINER), [(code, None)]);
+    }
 }
