@@ -3,11 +3,23 @@
 use std::time::Duration;
 
 use crate::engine::input::NodeInput;
-use crate::tests::formed;
 use crate::{Network, NetworkOptions, NodeId, PacketKind};
 use phalanx_gossip::member::MemberState;
 
 const SECOND: Duration = Duration::from_secs(1);
+
+/// Returns a cluster that has been running for ten seconds.
+fn settled(count: u32) -> (Network, Vec<NodeId>) {
+    let mut network = Network::new(NetworkOptions::default(), 3);
+    let nodes = network.add_plain_nodes(count);
+    network.start_all();
+    network.run_for(10 * SECOND).unwrap();
+    assert!(
+        network.views_are_complete(),
+        "the cluster should form within 10 s"
+    );
+    (network, nodes)
+}
 
 fn datagram(number: u8) -> NodeInput {
     NodeInput::Datagram {
@@ -24,8 +36,7 @@ fn probes_started(network: &Network, node: NodeId) -> u64 {
 
 #[test]
 fn slow_simulated_node_processes_messages_one_at_a_time() {
-    let (mut network, nodes) = formed(2, NetworkOptions::default(), 3);
-    network.run_for(10 * SECOND).unwrap();
+    let (mut network, nodes) = settled(2);
     network.world.hosts[nodes[0]].service_time.per_message = SECOND / 2;
     let start = network.now();
     network.world.enqueue_input(nodes[0], datagram(1));
@@ -40,8 +51,7 @@ fn slow_simulated_node_processes_messages_one_at_a_time() {
 
 #[test]
 fn stalled_node_neither_probes_nor_declares_deaths() {
-    let (mut network, nodes) = formed(3, NetworkOptions::default(), 3);
-    network.run_for(10 * SECOND).unwrap();
+    let (mut network, nodes) = settled(3);
     network.vanish(nodes[2]);
     let suspects =
         |network: &Network| network.state_seen_by(nodes[0], nodes[2]) == Some(MemberState::Suspect);
