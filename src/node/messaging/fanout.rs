@@ -13,6 +13,7 @@ use tokio::task::JoinSet;
 use super::connection::CallKind;
 use super::{MessageError, MessageLayer};
 use crate::transport::dial_limit::DialLimit;
+use phalanx_common::WithRemedy;
 use phalanx_gossip::member::MemberId;
 use phalanx_gossip::wire::refusal::RefusalCode;
 
@@ -205,7 +206,7 @@ impl MessageLayer {
             tracing::warn!(
                 %member,
                 subject,
-                %error,
+                error = %WithRemedy(error),
                 "failed to broadcast to a member; further errors of this kind will be counted but \
                  not logged for a minute"
             );

@@ -61,6 +61,8 @@ fn failed_broadcasts_are_counted_and_logged() {
         let failed: Vec<_> = stats.failed().filter(|(_, count)| *count > 0).collect();
         assert_eq!((*count.lock(), failed), (1_024, vec![("Refused", 77)]));
         assert_eq!(log_lines(&network, WARNING), 1);
+        let remedies = log_lines(&network, &error.remedy().unwrap());
+        assert_eq!(remedies, 1, "the warning should include the remedy");
 
         for warnings in [2, 3] {
             messenger.broadcast([id(2), id(2)], "unheard", "x");
