@@ -112,6 +112,33 @@ async fn leave_cleanly(node: &Node) {
 }
 
 #[test]
+fn loopback_connection_does_not_delay_leave() {
+    for_each_seed(seeds([1]), async |network| {
+        let [one, two, _three] = cluster(&network, Setup::Tcp).await?;
+        one.messenger().request(&id(1), "echo", "").await?;
+        let start = Instant::now();
+        leave_cleanly(&one).await;
+        let took = start.elapsed();
+        assert!(
+            took < millis(250),
+            "an idle leave should be prompt, took {took:?}"
+        );
+
+        let messenger = two.messenger();
+        let _never = messenger.handle("never", async |_| std::future::pending::<()>().await);
+        messenger.send(&id(2), "never", "").await?;
+        let start = Instant::now();
+        two.leave(secs(2)).await;
+        let took = start.elapsed();
+        assert!(
+            took < millis(2_250),
+            "the leave should end on time, took {took:?}"
+        );
+        Ok(())
+    });
+}
+
+#[test]
 fn leave_delivers_broadcast_without_connections() {
     for_each_setup(async |network, setup| {
         let nodes: [_; 3] = cluster(&network, setup).await?;
