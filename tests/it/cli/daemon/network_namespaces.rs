@@ -448,6 +448,12 @@ fn real_partition_heals_like_simulated_one() {
     network.wait_for_quorum(3, "majority");
     let losses = network.wait_for_events(3, "QuorumLost", 1);
     assert_eq!(losses, 1, "only the partition should have cost the quorum");
+    let log = brokers[2].stderr();
+    let is_warning = |line: &str| line.contains("WARN") && line.contains("voters");
+    assert!(
+        log.lines().any(is_warning),
+        "losing quorum should log a warning: {log}"
+    );
 }
 
 /// Confirms on a real network what the tests on the simulated one expect.
