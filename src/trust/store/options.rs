@@ -48,7 +48,8 @@ pub struct TlsConfig {
     /// The hosts of the configured contact points, without ports.
     ///
     /// Unless `peer_identity` contains rules, publicly trusted certificates are accepted only if
-    /// they cover one of these hosts.
+    /// they cover one of these hosts. Loading the daemon's settings fills in this list, but contact
+    /// points that you add in code don't extend it.
     #[doc(alias = "initialContactPoints")]
     pub contact_hosts: Vec<String>,
     /// Rules that restrict which trusted certificates may join, and under which member ids.
