@@ -336,9 +336,9 @@ fn load_files(
     current: &TlsContext,
     now: Timestamp,
 ) -> Result<(TlsContext, Vec<TlsWarning>), CertLoadError> {
-    TlsContext::load(inputs, now).or_else(|error| {
+    current.reload(inputs, now).or_else(|error| {
         if now > current.not_after()
-            && let Ok((files, mut warnings)) = TlsContext::load(inputs, current.not_after())
+            && let Ok((files, mut warnings)) = current.reload(inputs, current.not_after())
             && files.leaf_sha256() == current.leaf_sha256()
         {
             // Warnings about dates would describe the past.

@@ -97,6 +97,36 @@ impl TlsContext {
         Ok((context, warnings))
     }
 
+    /// Loads the context that will replace this one on a running node.
+    ///
+    /// [`SystemRoots::Auto`] only selects the system roots if this context already trusts them.
+    /// Otherwise, a renewal that omits the root would open a private cluster to every public CA.
+    ///
+    /// # Errors
+    ///
+    /// Returns the same errors as [`TlsContext::load`].
+    pub fn reload(
+        &self,
+        inputs: &TlsInputs,
+        now: Timestamp,
+    ) -> Result<(Self, Vec<TlsWarning>), CertLoadError> {
+        let (next, warnings) = Self::load(inputs, now)?;
+        let adds_roots = next.trusts_system_roots() && !self.trusts_system_roots();
+        if !adds_roots || inputs.config.system_roots != SystemRoots::Auto {
+            return Ok((next, warnings));
+        }
+        let mut inputs = inputs.clone();
+        inputs.config.system_roots = SystemRoots::Off;
+        let (next, mut warnings) = Self::load(&inputs, now)?;
+        warnings.push(TlsWarning::SystemRootsDeferred);
+        Ok((next, warnings))
+    }
+
+    fn trusts_system_roots(&self) -> bool {
+        let mut anchors = self.inner.truststore.anchors().iter();
+        anchors.any(|anchor| anchor.origin() == AnchorOrigin::SystemRoots)
+    }
+
     /// Like [`TlsContext::load`], but takes PEM bytes instead of files and never uses system roots.
     ///
     /// # Errors

@@ -29,7 +29,8 @@ pub enum SystemRoots {
     /// * An identity rule or contact host is configured.
     ///
     /// Without this fallback, nodes with certificates from different intermediates of the same
-    /// public CA would refuse each other.
+    /// public CA would refuse each other. It can only be activated at startup, never by a reload or
+    /// by replacing a running node's credentials.
     #[default]
     Auto,
     /// Use the CAs in this PEM file in place of the system roots.

@@ -165,6 +165,13 @@ pub enum TlsWarning {
         /// How many more were left out of the list.
         more: usize,
     },
+    /// A reload left the system roots off, although a restart would turn them on.
+    #[error(
+        "the certificate chain has no root CA, so this node will trust the system CAs once it \
+         restarts. To prevent that, add your root CA to the chain or set systemRoots to false. To \
+         trust them now, set it to true"
+    )]
+    SystemRootsDeferred,
     /// The system roots appear to be needed but can't be used.
     #[error("not trusting the system CAs: {cause}")]
     SystemRootsSkipped {
@@ -211,6 +218,7 @@ impl TlsWarning {
                 | Self::OwnIssuerNotListed { .. }
                 | Self::PubliclySignedAnchors { .. }
                 | Self::RevocationBypassed { .. }
+                | Self::SystemRootsDeferred
                 | Self::SystemRootsSkipped { .. }
                 | Self::SystemRootsUsed { .. }
         )

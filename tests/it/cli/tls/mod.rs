@@ -11,3 +11,4 @@ mod revocation;
 #[cfg(target_os = "linux")]
 mod rolling_migration;
 mod secrets;
+mod system_roots;

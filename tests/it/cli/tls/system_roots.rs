@@ -1,0 +1,60 @@
+//! Tests how reloads affect a broker's trust in the system's CAs.
+
+use std::fs;
+
+use phalanx_test_support::TestCa;
+
+use crate::cli::fixture::{BrokerFixture, BrokerSecurity, alive, wait_for_view};
+use crate::tls::openssl_recipes::NodeCertFiles;
+
+#[test]
+fn reloaded_chain_never_enables_system_roots() {
+    let fixture = BrokerFixture::new(2);
+    let write = |name: &str, text: &str| fs::write(fixture.directory().join(name), text).unwrap();
+    let configure = |system_roots: &str| {
+        let settings = format!(
+            "zeebe.broker.network.security:\n  systemRoots: {system_roots}\n  \
+             peerIdentity.dns: node-{{memberId}}\n"
+        );
+        write("broker.yaml", &settings);
+    };
+    let start = |id| {
+        let security = BrokerSecurity::Tls(NodeCertFiles {
+            chain: format!("{id}.pem").into(),
+            key: format!("{id}.key").into(),
+            trusted: None,
+        });
+        let mut variables = fixture.variables(id, &security, &[0]);
+        variables.push(("SSL_CERT_FILE", "system.pem".to_owned()));
+        fixture.start_with_args(id, &variables, &["--config", "broker.yaml"])
+    };
+    let reload = || {
+        let (code, _, error) = fixture.run_admin(0, &["certs", "reload", "--no-overlap"]);
+        assert_eq!(code, Some(0), "the reload should succeed: {error}");
+    };
+
+    let (company, public) = (TestCa::new("company"), TestCa::new("public"));
+    let (own, outsider) = (company.issue("node-0"), public.issue("node-1"));
+    write("system.pem", &public.pem());
+    write("0.pem", &own.chain);
+    write("0.key", &own.key);
+    write("1.pem", &(outsider.chain + &company.pem()));
+    write("1.key", &outsider.key);
+    configure("auto");
+    let broker = start(0);
+    wait_for_view(&[&broker], &alive([0]));
+
+    write("0.pem", &own.leaf);
+    reload();
+    let refused = start(1);
+    broker.wait_for_refusals("UnknownIssuer", 1);
+    drop(refused);
+
+    // The operator can still enable the roots, and `auto` keeps them once they are trusted.
+    for system_roots in ["true", "auto"] {
+        configure(system_roots);
+        reload();
+    }
+    let admitted = start(1);
+    wait_for_view(&[&broker, &admitted], &alive(0..2));
+}
