@@ -101,6 +101,33 @@ fn reloads_never_restore_replaced_credential_files() {
     });
 }
 
+#[tokio::test]
+async fn reloads_survive_a_panicking_edit() -> TestResult {
+    let node = Node::builder()
+        .member_id("0")
+        .bind("127.0.0.1:0")
+        .credentials(pem(&TestCa::new("company").issue("node-0")))
+        .start()
+        .await?;
+    let handle = node.clone();
+    let caller = tokio::spawn(async move {
+        let edit = |tls: &mut phalanx::TlsConfig| {
+            tls.revoked_certificates = Some("missing".into());
+            panic!("bug in the application");
+        };
+        handle.reload_tls_with(edit).await
+    });
+    let result = caller.await;
+
+    // This would also fail if the unfinished edit had been kept.
+    node.reload_tls().await?;
+    assert!(
+        result.is_err_and(|error| error.is_panic()),
+        "the panic should reach the caller"
+    );
+    Ok(())
+}
+
 #[test]
 fn tls_settings_without_credentials_prevent_start() {
     for_each_seed(seeds([1]), async |network| {
