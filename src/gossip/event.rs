@@ -11,9 +11,10 @@ use std::time::Duration;
 
 use serde::{Serialize, Serializer};
 
+pub use crate::entry::DeathCause;
+use crate::entry::Member;
 use crate::member::{ClusterOrigin, Generation, Incarnation, MemberId};
 use crate::refusal::Refusal;
-use crate::swim::Member;
 use crate::wire::correlation_id::CorrelationId;
 use crate::wire::refusal::RefusalCode;
 
@@ -222,72 +223,6 @@ events! {
     UdpReachable(MemberId),
     /// A member is reachable over TCP but not UDP.
     UdpUnreachable(MemberId),
-}
-
-/// Why this node declared a member dead.
-///
-/// Nodes judge by their own evidence, so they may give different causes for the same death.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-#[non_exhaustive]
-pub enum DeathCause {
-    /// The member failed to refute a suspicion in time. It may still be running, since a stall, a
-    /// partition and a power cut all look alike.
-    Unresponsive,
-    /// The member's host closed its connections and refuses new ones, as happens when a process
-    /// crashes or is killed. A node that had no connection to the member reports
-    /// [`Unresponsive`](Self::Unresponsive) instead, since firewalls refuse connections too.
-    ProcessExited,
-    /// A newer generation took over the member's id after a quick restart or an address change.
-    /// [`Event::MemberJoined`] follows immediately.
-    Replaced,
-    /// This node no longer accepts the member's certificate, for the given reason.
-    Distrusted(RefusalCode),
-}
-
-impl DeathCause {
-    /// Returns the name used in logs, JSON and metrics, such as `process_exited`.
-    #[must_use]
-    pub const fn as_str(self) -> &'static str {
-        match self {
-            Self::Unresponsive => "unresponsive",
-            Self::ProcessExited => "process_exited",
-            Self::Replaced => "replaced",
-            Self::Distrusted(_) => "distrusted",
-        }
-    }
-
-    /// Returns why the member's certificate was rejected, if that is the cause.
-    #[must_use]
-    pub const fn code(self) -> Option<RefusalCode> {
-        match self {
-            Self::Distrusted(code) => Some(code),
-            _ => None,
-        }
-    }
-
-    const fn phrase(self) -> &'static str {
-        match self {
-            Self::Unresponsive => "unresponsive",
-            Self::ProcessExited => "process exited",
-            Self::Replaced => "replaced by a newer generation",
-            Self::Distrusted(_) => "distrusted",
-        }
-    }
-}
-
-/// Formats the cause as a short phrase, such as `distrusted: CertificateRevoked`.
-impl fmt::Display for DeathCause {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.phrase())?;
-        self.code().map_or(Ok(()), |code| write!(f, ": {code}"))
-    }
-}
-
-/// Serializes as [`DeathCause::as_str`].
-impl Serialize for DeathCause {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.serialize_str(self.as_str())
-    }
 }
 
 /// How much attention an event deserves.

@@ -8,8 +8,9 @@
 //! | 1 | [`member`] | ids, generations, states, records and their precedence |
 //! | 2 | [`wire`] | datagram and frame formats, and refusal codes |
 //! | 3 | [`refusal`] | who refused whom, and why |
-//! | 4 | [`event`] | events reported to the application, and their descriptions |
-//! | 5 | [`swim`] | failure detection, suspicions, gossip and syncs |
+//! | 4 | `entry` | a member as this node sees it |
+//! | 5 | [`event`] | events reported to the application, and their descriptions |
+//! | 6 | [`swim`] | failure detection, suspicions, gossip and syncs |
 //!
 //! These modules may only import from lower layers, which a test enforces. There is also a
 //! `fault_injection` module that lets tests break a node on purpose. It requires the
@@ -33,6 +34,7 @@
 //!
 //! Run the tests with `cargo test -p phalanx-gossip`.
 
+mod entry;
 pub mod event;
 #[cfg(feature = "fault-injection")]
 #[doc(hidden)]

@@ -12,54 +12,8 @@ use foldhash::fast::RandomState;
 use hashbrown::HashTable;
 use parking_lot::{Mutex, MutexGuard};
 
-use crate::member::MemberRecord;
-use crate::wire::hash::{id_hash, view_hash_term};
+use crate::entry::StoredRecord;
 use crate::wire::update::RecordRef;
-
-/// A decoded record, along with its encoding and hashes.
-///
-/// Most updates only touch the first field, so `repr(C)` pins it at the start, close to the encoded
-/// bytes in memory.
-#[derive(Debug, PartialEq, Eq)]
-#[repr(C)]
-pub(crate) struct StoredRecord {
-    /// The record exactly as its owner encoded it.
-    pub(crate) encoded: Arc<[u8]>,
-    pub(crate) record: MemberRecord,
-    /// The member's [`id_hash`].
-    pub(crate) id_hash: u64,
-    /// The record's contribution to the view hash.
-    pub(crate) hash_term: u64,
-}
-
-impl StoredRecord {
-    pub(crate) fn new(record: MemberRecord, encoded: Arc<[u8]>) -> Self {
-        let id_hash = id_hash(record.id.as_str());
-        Self::with_id_hash(id_hash, record, encoded)
-    }
-
-    /// Copies a received record, reusing the id allocation from the member's `previous` record if
-    /// there is one.
-    pub(crate) fn received(record: &RecordRef<'_>, previous: Option<&Self>) -> Self {
-        let encoded = record.encoded.into();
-        match previous {
-            Some(previous) => {
-                let record = record.to_record_with_id(previous.record.id.clone());
-                Self::with_id_hash(previous.id_hash, record, encoded)
-            }
-            None => Self::new(record.to_record(), encoded),
-        }
-    }
-
-    fn with_id_hash(id_hash: u64, record: MemberRecord, encoded: Arc<[u8]>) -> Self {
-        Self {
-            id_hash,
-            hash_term: view_hash_term(&record),
-            record,
-            encoded,
-        }
-    }
-}
 
 /// Deduplicates records and accusations across the nodes in a process.
 ///

@@ -6,7 +6,7 @@
 
 use std::ops::Deref;
 
-use super::members::Member;
+use crate::entry::Member;
 use crate::wire::update::RecordRef;
 
 /// Decides whether a record really comes from the member that it describes.
