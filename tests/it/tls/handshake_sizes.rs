@@ -13,7 +13,7 @@ use phalanx_trust::TlsContext;
 use rustls::pki_types::ServerName;
 use rustls::{ClientConnection, ServerConnection};
 
-use super::certificates::manifest::with_clock_at;
+use super::with_clock_at;
 
 /// How far the model may deviate from a real handshake.
 const TOLERANCE_PERCENT: usize = 2;

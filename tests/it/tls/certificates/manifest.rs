@@ -3,16 +3,14 @@
 use std::fs;
 use std::io::Write;
 use std::path::PathBuf;
-use std::sync::Arc;
-use std::time::Duration;
 
 use phalanx_common::Timestamp;
 use phalanx_test_support::repository;
 use phalanx_trust::{CertLoadError, PeerIdentityConfig, PeerRole, TlsContext, TlsInputs};
-use rustls::pki_types::UnixTime;
-use rustls::time_provider::TimeProvider;
 use serde::Deserialize;
 use tempfile::NamedTempFile;
+
+use crate::tls::with_clock_at;
 
 /// The checked-in certificates and keys, and the cases that use them.
 pub(crate) struct CertCorpus {
@@ -25,21 +23,6 @@ struct CorpusManifest {
     format: u32,
     now: u64,
     cases: Vec<CertCase>,
-}
-
-#[derive(Debug)]
-struct FixedClock(UnixTime);
-
-impl TimeProvider for FixedClock {
-    fn current_time(&self) -> Option<UnixTime> {
-        Some(self.0)
-    }
-}
-
-/// Returns a copy of `context` with its clock stopped at `now`.
-pub(crate) fn with_clock_at(context: &TlsContext, now: Timestamp) -> TlsContext {
-    let now = UnixTime::since_unix_epoch(Duration::from_secs(now.as_secs()));
-    context.with_runtime(Arc::new(FixedClock(now)), None)
 }
 
 #[derive(Deserialize)]
