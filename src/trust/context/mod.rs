@@ -99,7 +99,7 @@ impl TlsContext {
 
     /// Loads the context that will replace this one on a running node.
     ///
-    /// [`SystemRoots::Auto`] only selects the system roots if this context already trusts them.
+    /// [`SystemRoots::Auto`] only selects the system roots if this context already uses them.
     /// Otherwise, a renewal that omits the root would open a private cluster to every public CA.
     ///
     /// # Errors
@@ -111,7 +111,7 @@ impl TlsContext {
         now: Timestamp,
     ) -> Result<(Self, Vec<TlsWarning>), CertLoadError> {
         let (next, warnings) = Self::load(inputs, now)?;
-        let adds_roots = next.trusts_system_roots() && !self.trusts_system_roots();
+        let adds_roots = next.uses_system_roots() && !self.uses_system_roots();
         if !adds_roots || inputs.config.system_roots != SystemRoots::Auto {
             return Ok((next, warnings));
         }
@@ -122,9 +122,11 @@ impl TlsContext {
         Ok((next, warnings))
     }
 
-    fn trusts_system_roots(&self) -> bool {
+    /// Returns whether the system roots are enabled. Roots that only remain trusted for the rest of
+    /// a rotation don't count.
+    fn uses_system_roots(&self) -> bool {
         let mut anchors = self.inner.truststore.anchors().iter();
-        anchors.any(|anchor| anchor.origin() == AnchorOrigin::SystemRoots)
+        anchors.any(|anchor| anchor.origin() == AnchorOrigin::SystemRoots && !anchor.is_previous())
     }
 
     /// Like [`TlsContext::load`], but takes PEM bytes instead of files and never uses system roots.

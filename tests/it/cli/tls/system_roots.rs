@@ -4,7 +4,7 @@ use std::fs;
 
 use phalanx_test_support::TestCa;
 
-use crate::cli::fixture::{BrokerFixture, BrokerSecurity, alive, wait_for_view};
+use crate::cli::fixture::{BrokerFixture, BrokerSecurity, alive, all_but, wait_for_view};
 use crate::tls::openssl_recipes::NodeCertFiles;
 
 #[test]
@@ -28,8 +28,8 @@ fn reloaded_chain_never_enables_system_roots() {
         variables.push(("SSL_CERT_FILE", "system.pem".to_owned()));
         fixture.start_with_args(id, &variables, &["--config", "broker.yaml"])
     };
-    let reload = || {
-        let (code, _, error) = fixture.run_admin(0, &["certs", "reload", "--no-overlap"]);
+    let reload = |options: &[&str]| {
+        let (code, _, error) = fixture.run_admin(0, &[&["certs", "reload"], options].concat());
         assert_eq!(code, Some(0), "the reload should succeed: {error}");
     };
 
@@ -45,7 +45,7 @@ fn reloaded_chain_never_enables_system_roots() {
     wait_for_view(&[&broker], &alive([0]));
 
     write("0.pem", &own.leaf);
-    reload();
+    reload(&["--no-overlap"]);
     let refused = start(1);
     broker.wait_for_refusals("UnknownIssuer", 1);
     drop(refused);
@@ -53,8 +53,21 @@ fn reloaded_chain_never_enables_system_roots() {
     // The operator can still enable the roots, and `auto` keeps them once they are trusted.
     for system_roots in ["true", "auto"] {
         configure(system_roots);
-        reload();
+        reload(&["--no-overlap"]);
     }
     let admitted = start(1);
     wait_for_view(&[&broker, &admitted], &alive(0..2));
+
+    // Restoring our root disables the system roots, although the overlap still trusts them.
+    // Omitting it again must not make them permanent.
+    for chain in [&own.chain, &own.leaf] {
+        write("0.pem", chain);
+        reload(&[]);
+    }
+    drop(admitted);
+    wait_for_view(&[&broker], &all_but([0], 1, "dead"));
+    reload(&["--no-overlap"]);
+    let refusals = broker.refusals("UnknownIssuer");
+    let _refused = start(1);
+    broker.wait_for_refusals("UnknownIssuer", refusals + 1);
 }
