@@ -139,7 +139,7 @@ impl LocalCluster<'_> {
             let polled_at = Instant::now();
             let views = MemberStateMatrix::fetch(&self.plan).await;
             let took = self.last_start.elapsed();
-            let Some(unconverged) = views.first_unconverged() else {
+            let Some(unconverged) = views.least_converged() else {
                 self.print(&views.to_table(), views.to_json());
                 break took.as_secs_f64();
             };
@@ -149,7 +149,8 @@ impl LocalCluster<'_> {
             progress.record(took, views.alive_counts());
             if progress.has_stalled(took) {
                 let text = format!(
-                    "does not see all nodes as alive, and no view has grown for {STALL_TIMEOUT:?}:\n{}",
+                    "does not see all nodes as alive, and the cluster has made no progress for \
+                     {STALL_TIMEOUT:?}:\n{}",
                     views.to_table()
                 );
                 return Err(self.plan.nodes[unconverged].error(&text));

@@ -7,14 +7,20 @@ use std::time::Duration;
 /// the five seconds that a leaving node may spend waiting for its peers.
 pub(super) const STALL_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// The highest number of alive nodes seen so far, in each view and in all views together.
+/// Tracks how many nodes are seen as alive, in each view and in all views together.
 ///
-/// Only a new high counts as progress, so flapping members can't prolong the wait forever. Times
-/// are measured from the start of the last node.
+/// A view makes progress by reaching a new high. So does the total, which also makes progress while
+/// it recovers from its deepest setback. Flapping members only repeat earlier highs and lows, so
+/// they can't prolong the wait forever. Times are measured from the start of the last node.
 #[derive(Debug, Default)]
 pub(super) struct Progress {
     best_by_node: BTreeMap<usize, usize>,
-    best_total: usize,
+    /// The highest total so far.
+    peak: usize,
+    /// The lowest total since `peak`.
+    trough: usize,
+    /// The highest total since `trough`.
+    rebound: usize,
     improved_at: Duration,
 }
 
@@ -32,7 +38,12 @@ impl Progress {
             raise(self.best_by_node.entry(node).or_default(), alive);
             total += alive;
         }
-        raise(&mut self.best_total, total);
+        raise(&mut self.rebound, total);
+        if total > self.peak || total < self.trough {
+            self.peak = self.peak.max(total);
+            self.trough = total;
+            self.rebound = total;
+        }
     }
 
     pub(super) fn has_stalled(&self, now: Duration) -> bool {
@@ -76,8 +87,19 @@ mod tests {
     }
 
     #[test]
-    fn silent_or_flapping_cluster_stalls() {
+    fn recovery_below_earlier_peak_counts_as_progress() {
+        let polls = [[3, 3, 2], [1, 1, 1], [2, 1, 1], [2, 2, 1], [2, 2, 2]];
+        assert_eq!(first_stall(&polls), None);
+    }
+
+    #[test]
+    fn silent_or_shrinking_cluster_stalls() {
         assert_eq!(first_stall(&[[0; 3]; 3]), Some(2));
-        assert_eq!(first_stall(&[[3, 3, 2], [2, 2, 2], [3, 3, 2]]), Some(2));
+        assert_eq!(first_stall(&[[3, 3, 2], [2, 2, 2], [1, 1, 1]]), Some(2));
+    }
+
+    #[test]
+    fn flapping_cluster_stalls_after_first_recovery() {
+        assert_eq!(first_stall(&[[3, 3, 2], [2, 2, 2]].repeat(5)), Some(4));
     }
 }

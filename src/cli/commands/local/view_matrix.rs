@@ -54,9 +54,10 @@ impl MemberStateMatrix {
             .map(move |seen| seen.as_ref().map_or(0, count))
     }
 
-    /// Returns the first node that doesn't yet see every node as alive.
-    pub(super) fn first_unconverged(&self) -> Option<usize> {
-        self.alive_counts().position(|alive| alive < self.0.len())
+    /// Returns the node that sees the fewest nodes as alive, or `None` if every view is complete.
+    pub(super) fn least_converged(&self) -> Option<usize> {
+        let (alive, node) = self.alive_counts().zip(0..).min()?;
+        (alive < self.0.len()).then_some(node)
     }
 
     /// Formats a table with one row per observer. If there are too many members for a column each,
@@ -117,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn convergence_check_finds_first_disagreeing_node() {
+    fn convergence_check_finds_node_with_smallest_view() {
         use MemberState::{Alive, Suspect};
         let row = |zero, one| {
             Some(BTreeMap::from([
@@ -126,12 +127,12 @@ mod tests {
             ]))
         };
         let converged = MemberStateMatrix(vec![row(Alive, Alive), row(Alive, Alive)]);
-        assert_eq!(converged.first_unconverged(), None);
+        assert_eq!(converged.least_converged(), None);
         let suspecting = MemberStateMatrix(vec![row(Alive, Alive), row(Suspect, Alive)]);
-        assert_eq!(suspecting.first_unconverged(), Some(1));
+        assert_eq!(suspecting.least_converged(), Some(1));
         assert!(suspecting.to_table().contains("suspect"));
-        let unresponsive = MemberStateMatrix(vec![row(Alive, Alive), None]);
-        assert_eq!(unresponsive.first_unconverged(), Some(1));
+        let unresponsive = MemberStateMatrix(vec![row(Alive, Suspect), None]);
+        assert_eq!(unresponsive.least_converged(), Some(1));
         assert!(unresponsive.to_table().contains("no response"));
     }
 }

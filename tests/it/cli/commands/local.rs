@@ -140,6 +140,27 @@ fn local_cluster_reports_node_startup_failure() {
 }
 
 #[test]
+fn local_check_gives_up_on_stalled_cluster() {
+    // The nodes keep running, but refuse each other forever.
+    let variables = [
+        ("ZEEBE_BROKER_NETWORK_SECURITY_PEERIDENTITY_DNS", "nobody"),
+        ("ZEEBE_BROKER_CLUSTER_JOINRETRYREFUSED", "true"),
+    ];
+    let mut command = phalanx(&variables.map(|(name, value)| (name, value.to_owned())));
+    command.args(["local", "--check", "--nodes", "2", "--tls"]);
+    let directory = tempfile::tempdir().unwrap();
+    let mut check = ChildProcess::spawn("check", &mut command, directory.path());
+    let code = check.wait(TIMEOUT).code();
+    let text = String::from_utf8(check.stdout()).unwrap();
+    std::fs::remove_dir_all(log_directory(&text)).unwrap();
+    let errors = check.stderr();
+    assert_eq!(code, Some(1), "{errors}");
+    for words in ["no progress", "node0.log"] {
+        assert!(errors.contains(words), "expected {words:?} in: {errors}");
+    }
+}
+
+#[test]
 fn local_nodes_exit_with_parent_process() {
     for (signal, exit) in [("INT", Some(0)), ("TERM", Some(0)), ("KILL", None)] {
         let directory = tempfile::tempdir().unwrap();
