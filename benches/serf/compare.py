@@ -14,6 +14,7 @@ import os
 import platform
 import re
 import shutil
+import signal
 import sys
 import tempfile
 import time
@@ -58,6 +59,8 @@ def isolate():
     if os.environ.get("PHALANX_BENCH_ISOLATED") is None:
         os.environ["PHALANX_BENCH_ISOLATED"] = "1"
         os.execvp("unshare", ["unshare", "--net", "--pid", "--mount-proc", "--kill-child", sys.executable, *sys.argv])
+    # We are now PID 1, which ignores any signal that it has no handler for.
+    signal.signal(signal.SIGTERM, lambda number, _frame: sys.exit(128 + number))
     run("mount", "-t", "tmpfs", "tmpfs", "/run")
 
 
