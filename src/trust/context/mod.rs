@@ -50,6 +50,9 @@ pub struct TlsContext {
 struct TlsContextInner {
     credentials: NodeCredentials,
     truststore: Arc<Truststore>,
+    /// Whether this context loaded the operating system's roots. The truststore can't tell us,
+    /// since it may also hold a bundle, or roots that are only kept for the rest of a rotation.
+    uses_native_roots: bool,
     /// Validity periods of the certificates on the node's own path, computed lazily.
     own_path: OnceLock<Vec<ValidityPeriod>>,
     client_auth: ClientAuth,
@@ -111,7 +114,7 @@ impl TlsContext {
         now: Timestamp,
     ) -> Result<(Self, Vec<TlsWarning>), CertLoadError> {
         let (next, warnings) = Self::load(inputs, now)?;
-        let adds_roots = next.uses_system_roots() && !self.uses_system_roots();
+        let adds_roots = next.inner.uses_native_roots && !self.inner.uses_native_roots;
         if !adds_roots || inputs.config.system_roots != SystemRoots::Auto {
             return Ok((next, warnings));
         }
@@ -120,13 +123,6 @@ impl TlsContext {
         let (next, mut warnings) = Self::load(&inputs, now)?;
         warnings.push(TlsWarning::SystemRootsDeferred);
         Ok((next, warnings))
-    }
-
-    /// Returns whether the system roots are enabled. Roots that only remain trusted for the rest of
-    /// a rotation don't count.
-    fn uses_system_roots(&self) -> bool {
-        let mut anchors = self.inner.truststore.anchors().iter();
-        anchors.any(|anchor| anchor.origin() == AnchorOrigin::SystemRoots && !anchor.is_previous())
     }
 
     /// Like [`TlsContext::load`], but takes PEM bytes instead of files and never uses system roots.
@@ -195,6 +191,8 @@ impl TlsContext {
             is_restricted: !contact_hosts.is_empty() || !identity.is_empty(),
         }
         .load(&mut warnings)?;
+        let uses_native_roots =
+            !roots.is_empty() && !matches!(options.system_roots, SystemRoots::Bundle(_));
         warnings.extend(lint::rule_warnings(&identity));
         let mut truststore = Truststore::new(identity, contact_hosts);
         truststore.add(chain, AnchorOrigin::ChainFile);
@@ -217,6 +215,7 @@ impl TlsContext {
         let inner = Arc::new(TlsContextInner {
             credentials,
             truststore: Arc::new(truststore),
+            uses_native_roots,
             own_path: OnceLock::new(),
             client_auth: options.client_auth,
             requires_post_quantum: options.require_post_quantum,

@@ -44,7 +44,16 @@ impl SystemRootsFixture {
         hosts: &[&str],
         identity: PeerIdentityConfig,
     ) -> Result<(TlsContext, Vec<TlsWarning>), CertLoadError> {
-        let options = TlsInputs {
+        TlsContext::load(&self.inputs(system_roots, hosts, identity), NOW)
+    }
+
+    fn inputs(
+        &self,
+        system_roots: SystemRoots,
+        hosts: &[&str],
+        identity: PeerIdentityConfig,
+    ) -> TlsInputs {
+        TlsInputs {
             credentials: Credentials::files(
                 self.directory.path().join("own.pem"),
                 self.directory.path().join("own.key"),
@@ -56,8 +65,7 @@ impl SystemRootsFixture {
                 contact_hosts: hosts.iter().map(ToString::to_string).collect(),
                 ..TlsConfig::default()
             },
-        };
-        TlsContext::load(&options, NOW)
+        }
     }
 
     fn bundle(&self) -> SystemRoots {
@@ -294,4 +302,29 @@ fn dotted_id_is_refused_below_system_root() {
         let verdict = context.verify_claims(&chain, PeerRole::Server, &claims, NOW);
         assert_eq!(verdict.is_ok(), is_accepted, "{name}");
     }
+}
+
+#[cfg(feature = "system-roots")]
+#[test]
+fn reload_from_bundle_to_auto_adds_no_roots() {
+    use phalanx_test_support::{assert_child_passes, child_test, is_child_test};
+
+    let fixture = SystemRootsFixture::new();
+    if !is_child_test() {
+        let native_roots = fixture.directory.path().join("roots.pem");
+        return assert_child_passes(child_test(&[]).env("SSL_CERT_FILE", native_roots));
+    }
+    let hosts = ["node1.example.com"];
+    let (context, _) = fixture.load(fixture.bundle(), &hosts).unwrap();
+    let auto = fixture.inputs(SystemRoots::Auto, &hosts, PeerIdentityConfig::default());
+    let (context, warnings) = context.reload(&auto, NOW).unwrap();
+    assert_eq!(
+        context.anchor_count(),
+        1,
+        "only the node's own certificate should be trusted"
+    );
+    assert!(
+        warnings.contains(&TlsWarning::SystemRootsDeferred),
+        "{warnings:?}"
+    );
 }

@@ -59,7 +59,7 @@ fn reloaded_chain_never_enables_system_roots() {
     wait_for_view(&[&broker, &admitted], &alive(0..2));
 
     // Restoring our root disables the system roots, although the overlap still trusts them.
-    // Omitting it again must not make them permanent.
+    // Omitting it again must not enable them.
     for chain in [&own.chain, &own.leaf] {
         write("0.pem", chain);
         reload(&[]);
