@@ -14,7 +14,7 @@ import os
 import platform
 import re
 import shutil
-import signal
+import subprocess
 import sys
 import tempfile
 import time
@@ -58,9 +58,9 @@ def isolate():
     """Restarts this script in its own namespaces, so that no process or network outlives it, however it exits."""
     if os.environ.get("PHALANX_BENCH_ISOLATED") is None:
         os.environ["PHALANX_BENCH_ISOLATED"] = "1"
-        os.execvp("unshare", ["unshare", "--net", "--pid", "--mount-proc", "--kill-child", sys.executable, *sys.argv])
-    # We are now PID 1, which ignores any signal that it has no handler for.
-    signal.signal(signal.SIGTERM, lambda number, _frame: sys.exit(128 + number))
+        # `unshare` ignores SIGTERM, so we stay on as its parent and have it killed when we exit.
+        unshare = ["unshare", "--net", "--pid", "--mount-proc", "--kill-child"]
+        sys.exit(subprocess.call(["setpriv", "--pdeathsig=KILL", *unshare, sys.executable, *sys.argv]))
     run("mount", "-t", "tmpfs", "tmpfs", "/run")
 
 
