@@ -193,7 +193,10 @@ fn invalid_env_var_exits_with_2() {
             "BROKER_CLUSTER_CLUSTERNAME=$(NAMESPACE)-zeebe",
             "variable was not expanded",
         ),
-        ("BROKER_CLUSTER_MEMBERSHIP_PROBETIMEOUT=1.5s", "250ms"),
+        (
+            "BROKER_CLUSTER_MEMBERSHIP_PROBETIMEOUT=1.5s",
+            "whole number ms",
+        ),
         (
             "BROKER_CLUSTER_TOKEN=hush",
             "bytes at least 8 openssl rand -hex 32",
