@@ -202,7 +202,7 @@ fn waiting_reason(waiting: &PendingCertificate) -> String {
         .map(|(id, fault)| format!("{id} ({})", fault.code))
         .collect();
     let cause = if distrusting.is_empty() {
-        "no member has responded".to_owned()
+        "waiting for members to check the new one".to_owned()
     } else {
         format!(
             "the new one is not trusted by member {}",

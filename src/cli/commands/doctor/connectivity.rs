@@ -78,7 +78,7 @@ fn describe_pending(next: &NextCertificateView) -> String {
         .map(|one| format!("{} ({})", one.member, one.code))
         .collect();
     let cause = if distrusting.is_empty() {
-        "no member has responded yet".to_owned()
+        "some members have yet to check it".to_owned()
     } else {
         format!(
             "it isn't trusted by member {}. Install the new files there",

@@ -1,0 +1,53 @@
+//! Tests how a node polls its members before switching certificates.
+
+use std::collections::BTreeMap;
+
+use super::*;
+use crate::membership::identities::{ChainVerdict, RenewalStep};
+
+/// Returns a node that has asked members 2 and 3 about its next certificate.
+fn polling_node() -> Membership {
+    let mut node = node(None);
+    add_member(&mut node, &record("2", 2, 5));
+    add_member(&mut node, &record("3", 3, 5));
+    let offer = CertificateOffer {
+        certificate: non_expiring([1; 32]),
+        chain: vec![vec![1]],
+        due: NOW + Duration::from_secs(600),
+        latest: NOW + Duration::from_secs(600),
+        retry_interval: Duration::from_secs(60),
+    };
+    node.identities.replace_offer(NOW, Some(offer));
+    let step = node.identities.renew(&mut node.context, None);
+    assert!(matches!(step, RenewalStep::Poll(..)));
+    node
+}
+
+/// Completes a poll in which member 2 trusts the certificate and member 3 gives `verdict`.
+fn complete_poll(node: &mut Membership, verdict: ChainVerdict) -> RenewalStep {
+    let verdicts = BTreeMap::from([
+        (MemberId::new("2").unwrap(), ChainVerdict::Trusted),
+        (MemberId::new("3").unwrap(), verdict),
+    ]);
+    node.identities.renew(&mut node.context, Some(verdicts))
+}
+
+#[test]
+fn renewal_waits_for_busy_member() {
+    let mut node = polling_node();
+    let step = complete_poll(&mut node, ChainVerdict::NoReply(RefusalCode::Busy));
+    assert!(matches!(step, RenewalStep::Wait));
+
+    node.context.now = NOW + Duration::from_secs(2);
+    let step = node.identities.renew(&mut node.context, None);
+    assert!(matches!(step, RenewalStep::Poll(..)));
+    let step = complete_poll(&mut node, ChainVerdict::Trusted);
+    assert!(matches!(step, RenewalStep::Present(_)));
+}
+
+#[test]
+fn renewal_proceeds_without_unreachable_member() {
+    let unreachable = ChainVerdict::NoReply(RefusalCode::Unreachable);
+    let step = complete_poll(&mut polling_node(), unreachable);
+    assert!(matches!(step, RenewalStep::Present(_)));
+}
