@@ -39,18 +39,6 @@ fn quic_stream_send_buffer_ignores_peer_window_updates() {
 }
 
 #[test]
-fn memory_reserved_for_reply_delays_new_requests() {
-    let mut pair = SessionPair::new(SessionOptions::default());
-    pair.request("x", Bytes::new());
-    let first = pair.received_call().id;
-    pair.listener.session.reserve_reply(first, 9 << 20);
-    pair.request("x", Bytes::new());
-    assert_eq!(pair.listener.events(), []);
-    pair.respond(first, Ok(Bytes::new()));
-    assert_ne!(pair.received_call().id, first);
-}
-
-#[test]
 fn quic_stream_stays_open_until_flushed() {
     let options = SessionOptions {
         native_streams: true,

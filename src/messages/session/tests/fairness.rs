@@ -68,6 +68,25 @@ fn stuck_handler_uses_at_most_half_receive_window() {
     }
 }
 
+/// A request's payload is freed long before its reply arrives, so the call must remember how much
+/// of the share it used.
+#[test]
+fn completed_request_frees_its_subject_share() {
+    let mut pair = SessionPair::new(OPTIONS);
+    // A subject's share is only tracked while it has calls in flight, and only enforced once less
+    // than half the window would be left.
+    pair.request("busy", Bytes::new());
+    pair.request("stuck", vec![0; 500].into());
+    assert_eq!(received_calls(&mut pair).len(), 2);
+
+    for _ in 0..3 {
+        let id = pair.request("busy", vec![0; 1_000].into());
+        let received = pair.received_call();
+        pair.respond(received.id, Ok(Bytes::new()));
+        assert_eq!(pair.dialer.events(), [completed(id, Ok(Bytes::new()))]);
+    }
+}
+
 /// Once a handler has started on a call, the call no longer occupies the window, however long it
 /// takes.
 #[test]
@@ -138,7 +157,7 @@ fn queued_calls_start_in_order() {
         let Some(SessionEvent::CallReceived(received)) = pair.listener.session.poll_event() else {
             panic!("call {number} should have arrived");
         };
-        assert_eq!(received.message.bytes, number.to_string());
+        assert_eq!(received.message, number.to_string());
         pair.respond(received.id, Ok(Bytes::new()));
     }
     assert_eq!(pair.dialer.session.calls(), 0);

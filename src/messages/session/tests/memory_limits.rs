@@ -1,7 +1,7 @@
 //! Tests that memory stays bounded when a peer sends as much as it is allowed to and never reads.
 
 use super::*;
-use crate::wire::{PayloadEncoding, RequestHead, WINDOW_LEN_MAX};
+use crate::wire::{RequestHead, WINDOW_LEN_MAX};
 
 pub(super) const OPTIONS: SessionOptions = SessionOptions {
     message_len_max: 64 * 1024,
@@ -11,7 +11,6 @@ pub(super) const OPTIONS: SessionOptions = SessionOptions {
     streams_max: 8,
     stream_window: 32 * 1024,
     native_streams: false,
-    compression: Compression::None,
     heartbeat_interval: Duration::from_secs(5),
     heartbeat_timeout: Duration::from_secs(15),
     idle_timeout: Duration::MAX,
@@ -47,9 +46,7 @@ fn request(len: u32, data: usize) -> SessionFrame {
         subject: Bytes::from_static(b"x"),
         wants_reply: true,
         remaining_ms: 1_000,
-        encoding: PayloadEncoding::Plain,
         len,
-        wire_len: len,
     };
     SessionFrame::Request(head, vec![0; data].into())
 }
@@ -108,7 +105,7 @@ fn unread_replies_block_further_calls() {
         end.receive_frame(id * 2, &request(0, 0));
         while let Some(event) = end.session.poll_event() {
             if let SessionEvent::CallReceived(call) = event {
-                let reply = EncodedPayload::plain(vec![0; 1 << 20].into());
+                let reply = vec![0; 1 << 20].into();
                 end.session.respond(START, call.id, Ok(reply));
                 handled += 1;
             }
@@ -167,7 +164,7 @@ fn cancelled_calls_to_stalled_peer_leak_nothing() {
     for _ in 0..10_000 {
         let call = NewCall {
             subject: "x",
-            message: EncodedPayload::plain(vec![0; 1_000].into()),
+            message: vec![0; 1_000].into(),
             wants_reply: true,
             deadline: LATER,
         };
@@ -201,7 +198,7 @@ fn with_largest_windows() -> TestEndpoint {
 #[test]
 fn cancelled_replies_do_not_overflow_window() {
     let mut end = with_largest_windows();
-    let reply = EncodedPayload::plain(vec![0; OVERFLOW_LEN as usize].into());
+    let reply = Bytes::from(vec![0; OVERFLOW_LEN as usize]);
     for number in 1..=OVERFLOW_COUNT {
         end.receive_frame(number * 2, &request(0, 0));
     }
@@ -226,7 +223,7 @@ fn cancelled_replies_do_not_overflow_window() {
 #[test]
 fn expired_requests_do_not_overflow_window() {
     let mut end = with_largest_windows();
-    let message = EncodedPayload::plain(vec![0; OVERFLOW_LEN as usize].into());
+    let message = Bytes::from(vec![0; OVERFLOW_LEN as usize]);
     for _ in 0..OVERFLOW_COUNT {
         let call = NewCall {
             subject: "x",

@@ -10,6 +10,7 @@ mod streams;
 use bytes::{Bytes, BytesMut};
 
 use super::*;
+use crate::error::ProtocolViolationError;
 
 /// Roughly how many bytes are buffered per write.
 const BURST_LEN: usize = 64 * 1024;
@@ -91,8 +92,6 @@ impl SessionPair {
             listener: TestEndpoint::new(ConnectionSide::Listener, options),
         };
         pair.deliver();
-        assert_eq!(pair.dialer.events(), [SessionEvent::SettingsReceived]);
-        assert_eq!(pair.listener.events(), [SessionEvent::SettingsReceived]);
         pair
     }
 
@@ -125,7 +124,7 @@ impl SessionPair {
     fn request(&mut self, subject: &str, payload: Bytes) -> CallId {
         self.call(NewCall {
             subject,
-            message: EncodedPayload::plain(payload),
+            message: payload,
             wants_reply: true,
             deadline: LATER,
         })
@@ -135,7 +134,7 @@ impl SessionPair {
     fn send(&mut self, subject: &str, payload: Bytes) -> CallId {
         self.call(NewCall {
             subject,
-            message: EncodedPayload::plain(payload),
+            message: payload,
             wants_reply: false,
             deadline: LATER,
         })
@@ -157,13 +156,11 @@ impl SessionPair {
     }
 
     fn respond(&mut self, id: InboundCallId, result: Result<Bytes, RemoteFailure>) {
-        let result = result.map(EncodedPayload::plain);
         self.listener.session.respond(self.now, id, result);
         self.deliver();
     }
 }
 
 fn completed(id: CallId, result: Result<Bytes, MessageError>) -> SessionEvent {
-    let result = result.map(EncodedPayload::plain);
     SessionEvent::CallCompleted { id, result }
 }

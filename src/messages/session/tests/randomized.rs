@@ -62,7 +62,7 @@ fn payload(number: u64, len: usize) -> Bytes {
 }
 
 fn number(received: &CallReceived) -> u64 {
-    let (number, _) = received.message.bytes.split_first_chunk().unwrap();
+    let (number, _) = received.message.split_first_chunk().unwrap();
     u64::from_be_bytes(*number)
 }
 
@@ -218,7 +218,7 @@ impl RandomSessionRun {
         let wants_reply = self.rng.below(3) > 0;
         let call = NewCall {
             subject: ["one", "two", "three"][self.rng.0.next_u64() as usize % 3],
-            message: EncodedPayload::plain(payload(number, len)),
+            message: payload(number, len),
             wants_reply,
             deadline: self.now + Duration::from_millis(self.rng.below(4_000)),
         };
@@ -403,7 +403,7 @@ impl RandomSessionRun {
                         call.expect("only a pending call should complete");
                     match result {
                         Ok(reply) if wants_reply => {
-                            assert_eq!(reply.decode(), Ok(payload(number, len)));
+                            assert_eq!(reply, payload(number, len));
                         }
                         Ok(_) => {
                             model.acknowledged.insert(number);
@@ -439,7 +439,6 @@ impl RandomSessionRun {
                 | SessionEvent::Readable(_)
                 | SessionEvent::Flushed
                 | SessionEvent::Resumed
-                | SessionEvent::SettingsReceived
                 | SessionEvent::Stalled
                 | SessionEvent::Writable(_) => {}
             }
