@@ -149,21 +149,19 @@ codes! {
     TokenMismatch = 38 permanent,
     /// Only one side is configured with a join token.
     TokenRequired = 39 permanent,
-    /// One side requires post-quantum key exchange, which the other doesn't support.
-    PostQuantumRequired = 40 permanent,
     /// The connection was closed because it was idle or had been replaced.
-    ConnectionClosed = 41 transient,
+    ConnectionClosed = 40 transient,
     /// The member id belongs to a node with a different key, which is still considered live.
-    IdNotFreeYet = 42 transient,
+    IdNotFreeYet = 41 transient,
     /// The certificate's key, or the key of a CA in its chain, has been revoked.
-    CertificateRevoked = 43 permanent,
+    CertificateRevoked = 42 permanent,
     /// The certificate isn't trusted, but its owner is about to switch to one that is.
-    CertificateOutdated = 44 transient,
+    CertificateOutdated = 43 transient,
     /// The member was built without the `messaging` feature, so it accepts no messages or streams.
-    MessagingDisabled = 45 permanent,
+    MessagingDisabled = 44 permanent,
     /// The contact point timed out connecting back to the joining node. Either node may be
     /// overloaded, or packets to the advertised address are being dropped.
-    DialBackTimeout = 46 transient,
+    DialBackTimeout = 45 transient,
 }
 
 /// Human-readable formats use the code's name, and binary formats use its number.

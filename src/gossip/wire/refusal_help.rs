@@ -136,7 +136,7 @@ const fn row(code: RefusalCode) -> (&'static str, &'static str, Option<&'static 
         RefusalCode::CertificateNotYetValid => (
             "a certificate is not yet valid according to the refusing node's clock",
             "correct the refusing node's clock and wait for the retry",
-            Some("phalanx doctor; date -u"),
+            DATES,
         ),
         RefusalCode::UnknownIssuer => (
             "one node doesn't trust the other's certificate",
@@ -295,11 +295,6 @@ const fn row(code: RefusalCode) -> (&'static str, &'static str, Option<&'static 
             "only one side has a join token",
             "set the same cluster.token or cluster.tokenFile on all nodes or none, e.g. via \
              ZEEBE_BROKER_CLUSTER_TOKENFILE or ZEEBE_GATEWAY_CLUSTER_TOKENFILE",
-            None,
-        ),
-        RefusalCode::PostQuantumRequired => (
-            "one node requires post-quantum key exchange, which the other doesn't support",
-            "enable X25519MLKEM768 on every node, or disable security.requirePostQuantum",
             None,
         ),
         RefusalCode::IdNotFreeYet => (

@@ -34,7 +34,6 @@ const RESTRICTIONS: &[(&str, Comparison)] = &[
     ("maxMessageSize", |a, b| a.messaging.message_len_max == b.messaging.message_len_max),
     ("onCertificateExpiry", |a, b| a.expired_member == b.expired_member),
     ("peerIdentity or hostnameVerification", |a, b| a.tls.peer_identity == b.tls.peer_identity),
-    ("requirePostQuantum", |a, b| a.tls.require_post_quantum == b.tls.require_post_quantum),
     ("revokedCertificatesPath", |a, b| a.tls.revoked_certificates == b.tls.revoked_certificates),
     ("security.enabled", |a, b| a.require_tls == b.require_tls),
     ("systemRoots", |a, b| a.tls.system_roots == b.tls.system_roots),

@@ -1,84 +1,53 @@
-//! Tests the hybrid ML-KEM key exchange, which is used whenever both ends support it and can be
-//! enforced with `requirePostQuantum`.
+//! Tests that nodes prefer the hybrid ML-KEM key exchange without requiring it.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use phalanx_gossip::wire::frame::Frame;
-use phalanx_gossip::wire::refusal::RefusalCode;
-use phalanx_node::transport::handshake::{self, SecuredStream};
+use phalanx_node::transport::TransportSecurity;
+use phalanx_node::transport::handshake;
 use phalanx_node::transport::tcp::{self, ClusterListener};
-use phalanx_node::transport::{LinkError, TransportSecurity};
+use phalanx_node::transport::tls::parameters::TlsParameters;
 use phalanx_test_support::TestCertificate;
 use phalanx_trust::{ALPN, TlsContext, TlsPem};
-use rustls::crypto::aws_lc_rs::{self, kx_group};
+use rustls::crypto::aws_lc_rs::{self, kx_group::X25519, kx_group::X25519MLKEM768};
 use rustls::crypto::{CryptoProvider, SupportedKxGroup};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::version::TLS13;
-use rustls::{ClientConfig, NamedGroup, ServerConfig};
-use tokio::io::{AsyncRead, AsyncReadExt};
-use tokio::time::timeout;
+use rustls::{ClientConfig, ServerConfig};
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
 use crate::support::{NodeFixture, node_tests, now};
 use crate::tls::certificates::handshake::AcceptAnyServerCert;
 
 node_tests!(Simulated, [tls]:
-    require_post_quantum_rejects_classical_key_exchange,
-    hybrid_key_exchange_is_negotiated,
+    node_prefers_hybrid_key_exchange,
+    classical_peer_still_connects,
 );
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 
-/// A node that requires post-quantum key exchange refuses classical peers with a code they can
-/// read, whether the node is listening or dialing. Without the requirement, the node just reports
-/// the negotiated key exchange.
-async fn require_post_quantum_rejects_classical_key_exchange(fixture: NodeFixture) {
+/// The dialer's order of preference decides, so the listening peer lists the classical key exchange
+/// first.
+async fn node_prefers_hybrid_key_exchange(fixture: NodeFixture) {
     let fixture = KeyExchangeFixture::new(fixture);
-    let classical = kx_group::X25519;
-    for required in [false, true] {
-        let (listened, dialer_read) = fixture.listen(required, classical).await;
-        let (dialed, listener_read) = fixture.dial(required, classical).await;
-        for (outcome, received) in [(listened, dialer_read), (dialed, listener_read)] {
-            match (required, outcome) {
-                (true, Err(error)) => {
-                    assert_eq!(error.code, RefusalCode::PostQuantumRequired);
-                    let text = error.source.unwrap().to_string();
-                    assert!(
-                        text.contains("X25519") && text.contains("requirePostQuantum"),
-                        "{text}"
-                    );
-                    let refused = Frame::Refused {
-                        code: RefusalCode::PostQuantumRequired,
-                        after_ms: 0,
-                    };
-                    assert_eq!(received, refused.encode().unwrap());
-                }
-                (false, Ok(secured)) => {
-                    let session = secured.session.unwrap();
-                    assert_eq!(session.key_exchange(), "X25519");
-                    assert!(!session.is_post_quantum());
-                }
-                (_, other) => panic!(
-                    "unexpected outcome with required = {required}; error: {:?}",
-                    other.err()
-                ),
-            }
-        }
-    }
-}
-
-async fn hybrid_key_exchange_is_negotiated(fixture: NodeFixture) {
-    let fixture = KeyExchangeFixture::new(fixture);
-    let (listened, _) = fixture.listen(true, kx_group::X25519MLKEM768).await;
-    let (dialed, _) = fixture.dial(true, kx_group::X25519MLKEM768).await;
-    for secured in [listened, dialed] {
-        let session = secured.ok().unwrap().session.unwrap();
+    let listened = fixture.listen(&[X25519MLKEM768, X25519]).await;
+    let dialed = fixture.dial(&[X25519, X25519MLKEM768]).await;
+    for session in [listened, dialed] {
         assert_eq!(session.key_exchange(), "X25519MLKEM768");
         assert!(session.cipher_suite().starts_with("TLS13_"), "{session}");
         assert!(session.is_post_quantum());
+    }
+}
+
+async fn classical_peer_still_connects(fixture: NodeFixture) {
+    let fixture = KeyExchangeFixture::new(fixture);
+    let listened = fixture.listen(&[X25519]).await;
+    let dialed = fixture.dial(&[X25519]).await;
+    for session in [listened, dialed] {
+        assert_eq!(session.key_exchange(), "X25519");
+        assert!(!session.is_post_quantum());
     }
 }
 
@@ -110,25 +79,19 @@ impl KeyExchangeFixture {
         (listener, addr)
     }
 
-    fn security(&self, require_post_quantum: bool) -> TransportSecurity {
+    fn security(&self) -> TransportSecurity {
         let pem = TlsPem {
             certificate_chain: self.chain.as_bytes(),
             private_key: self.key.as_bytes(),
-            require_post_quantum,
             ..TlsPem::default()
         };
         TransportSecurity::Tls(TlsContext::from_pem(&pem, now()).unwrap().0)
     }
 
-    /// Has the peer dial a listening node. Returns the node's result and the bytes that the peer
-    /// received.
-    async fn listen(
-        &self,
-        required: bool,
-        group: KxGroup,
-    ) -> (Result<SecuredStream, LinkError>, Vec<u8>) {
+    /// Has a peer that supports `groups` dial a listening node, and returns what they negotiated.
+    async fn listen(&self, groups: &[KxGroup]) -> TlsParameters {
         let (listener, addr) = self.bind();
-        let mut client = ClientConfig::builder_with_provider(provider(group))
+        let mut client = ClientConfig::builder_with_provider(provider(groups))
             .with_protocol_versions(&[&TLS13])
             .unwrap()
             .dangerous()
@@ -140,26 +103,21 @@ impl KeyExchangeFixture {
             let source = self.hosts.any_port("dialer").ip();
             let stream = runtime.connect(addr, source).await.unwrap();
             let connector = TlsConnector::from(Arc::new(client));
-            let stream = connector.connect(addr.ip().into(), stream).await.unwrap();
-            read_refusal(stream, required, group).await
+            connector.connect(addr.ip().into(), stream).await.unwrap()
         };
-        let security = self.security(required);
+        let security = self.security();
         let node = async {
             let accepted = listener.accept().await.unwrap();
-            let result = handshake::accept(accepted.stream, &security, TIMEOUT).await;
-            result.map_err(Option::unwrap)
+            handshake::accept(accepted.stream, &security, TIMEOUT).await
         };
-        tokio::join!(node, peer)
+        let (secured, _peer) = tokio::join!(node, peer);
+        secured.unwrap().session.unwrap()
     }
 
     /// Like `listen`, but the node dials and the peer listens.
-    async fn dial(
-        &self,
-        required: bool,
-        group: KxGroup,
-    ) -> (Result<SecuredStream, LinkError>, Vec<u8>) {
+    async fn dial(&self, groups: &[KxGroup]) -> TlsParameters {
         let (listener, addr) = self.bind();
-        let mut server = ServerConfig::builder_with_provider(provider(group))
+        let mut server = ServerConfig::builder_with_provider(provider(groups))
             .with_protocol_versions(&[&TLS13])
             .unwrap()
             .with_no_client_auth()
@@ -169,38 +127,21 @@ impl KeyExchangeFixture {
         let peer = async {
             let stream = listener.accept().await.unwrap().stream;
             let acceptor = TlsAcceptor::from(Arc::new(server));
-            let stream = acceptor.accept(stream).await.unwrap();
-            read_refusal(stream, required, group).await
+            acceptor.accept(stream).await.unwrap()
         };
-        let security = self.security(required);
+        let security = self.security();
         let runtime = self.hosts.runtime("dialer");
         let node = handshake::dial(addr.into(), &*runtime, &security, TIMEOUT);
-        tokio::join!(node, peer)
+        let (secured, _peer) = tokio::join!(node, peer);
+        secured.unwrap().session.unwrap()
     }
 }
 
 type KxGroup = &'static dyn SupportedKxGroup;
 
-/// Returns whatever the node sends after the handshake. The node only sends anything when refusing
-/// the peer, so the wait is kept short unless a refusal is expected.
-async fn read_refusal(
-    mut stream: impl AsyncRead + Unpin,
-    required: bool,
-    group: KxGroup,
-) -> Vec<u8> {
-    let limit = if required && group.name() == NamedGroup::X25519 {
-        TIMEOUT
-    } else {
-        Duration::from_millis(100)
-    };
-    let mut received = Vec::new();
-    let _ = timeout(limit, stream.read_to_end(&mut received)).await;
-    received
-}
-
-fn provider(group: KxGroup) -> Arc<CryptoProvider> {
+fn provider(groups: &[KxGroup]) -> Arc<CryptoProvider> {
     Arc::new(CryptoProvider {
-        kx_groups: vec![group],
+        kx_groups: groups.to_vec(),
         ..aws_lc_rs::default_provider()
     })
 }

@@ -134,7 +134,6 @@ impl CaRegistry {
             trusted_certificates: trusted.map(str::as_bytes),
             identity: settings.peer_identity,
             client_auth: settings.client_auth,
-            require_post_quantum: settings.require_post_quantum,
             ..TlsPem::default()
         };
         let loaded = TlsContext::from_pem(&pem, not_before);
