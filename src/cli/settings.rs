@@ -7,7 +7,7 @@ use phalanx_config::{ConfigError, FlagValue, LoadedConfig};
 use phalanx_gossip::member::Role;
 
 /// Options for commands that load a node's configuration.
-#[derive(Clone, Debug, Default, PartialEq, Eq, clap::Args)]
+#[derive(Clone, Debug, clap::Args)]
 pub(crate) struct SettingArgs {
     /// Configuration file. Environment variables override it, and flags override both.
     #[arg(long, value_name = "FILE")]

@@ -61,7 +61,7 @@ fn assert_handshake_fails(
             our_error = our_error.or_else(|| deliver(&mut theirs, &mut ours));
             their_error = their_error.or_else(|| deliver(&mut ours, &mut theirs));
         }
-        let refusal = verdict.get().unwrap().unwrap_err();
+        let refusal = verdict.refusal().unwrap();
         assert_eq!((refusal.error.reason(), refusal.alert()), (reason, alert));
         assert!(matches!(our_error, Some(Error::InvalidCertificate(_))));
         assert!(ours.is_handshaking());

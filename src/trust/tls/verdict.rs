@@ -17,25 +17,23 @@ use phalanx_common::Timestamp;
 /// How far into a chain to look for the peer's next certificate.
 const NEXT_SEARCH_MAX: usize = 8;
 
-/// The result of verifying a connection's peer, shared between clones.
+/// Records why a connection's peer was refused, and is shared between clones.
 ///
 /// A refused certificate fails the handshake whether or not anyone checks the verdict. The verdict
-/// only supplies what rustls doesn't report: the verified peer, or the exact reason it was refused.
+/// only supplies the exact reason, which rustls doesn't report.
 #[derive(Clone, Debug, Default)]
-pub struct PeerVerdict(Arc<OnceLock<Result<VerifiedPeer, CertRefusal>>>);
+pub struct PeerVerdict(Arc<OnceLock<CertRefusal>>);
 
 impl PeerVerdict {
-    /// Returns the verdict, or `None` if the peer hasn't presented a certificate.
-    ///
-    /// The peer hasn't proven that it owns the certificate until the handshake succeeds.
+    /// Returns why the peer's certificate was refused, if it was.
     #[must_use]
-    pub fn get(&self) -> Option<Result<VerifiedPeer, CertRefusal>> {
+    pub fn refusal(&self) -> Option<CertRefusal> {
         self.0.get().cloned()
     }
 
-    /// Records the verdict. A TLS 1.3 handshake produces at most one, so later calls are ignored.
-    pub(crate) fn set(&self, verdict: Result<VerifiedPeer, CertRefusal>) {
-        let _ = self.0.set(verdict);
+    /// Records a refusal. A TLS 1.3 handshake produces at most one, so later calls are ignored.
+    pub(crate) fn refuse(&self, refusal: CertRefusal) {
+        let _ = self.0.set(refusal);
     }
 }
 

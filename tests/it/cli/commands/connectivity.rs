@@ -1,4 +1,4 @@
-//! Tests `phalanx doctor --admin` and `phalanx certs check`, which ask a running cluster's members
+//! Tests `phalanx doctor` and `phalanx certs check`, which ask a running cluster's members
 //! to test their connections to each other and to vet a certificate before it's deployed.
 
 use std::fs;
@@ -238,4 +238,14 @@ fn certs_check_rejects_mismatched_key_locally() {
     assert_eq!(output.status.code(), Some(1));
     let errors = String::from_utf8_lossy(&output.stderr);
     assert!(errors.contains("does not match"), "{errors}");
+}
+
+/// This is only a note, since sharing a key works fine.
+#[test]
+fn doctor_notes_shared_keys() {
+    let fixture = BrokerFixture::new(2);
+    let shared = fixture.certificates().remove(0);
+    let _cluster = fixture.start_cluster(&[shared.clone(), shared]);
+    let (_, _, stderr) = fixture.run_admin(0, &["doctor"]);
+    assert!(stderr.contains("members 0 and 1 share a key"), "{stderr}");
 }

@@ -87,14 +87,15 @@ fn bind_flag_keeps_advertised_host() {
 fn port_offset_does_not_move_flags() {
     let fixture = BrokerFixture::new(1);
     let address = format!("127.0.0.1:{}", fixture.port(0));
-    let offset = [("ZEEBE_BROKER_NETWORK_PORTOFFSET", "2".to_owned())];
-    let (_, out, err) =
-        run(phalanx(&offset).args(["doctor", "--bind", &address, "--advertise", &address]));
-    let expected = format!("bound to {address}, advertising {address}");
-    assert!(
-        out.contains(&expected),
-        "expected {expected:?} in: {out}{err}"
-    );
+    let variables = [
+        ("ZEEBE_BROKER_NETWORK_PORTOFFSET", "2".to_owned()),
+        ("MANAGEMENT_SERVER_PORT", "-1".to_owned()),
+    ];
+    let args = ["--bind", &address, "--advertise", &address];
+    let broker = fixture.start_with_args(0, &variables, &args);
+    let log = broker.process.wait_for_stderr("broker started");
+    let expected = format!("bound={address} advertised={address}");
+    assert!(log.contains(&expected), "expected {expected:?} in: {log}");
 }
 
 #[test]

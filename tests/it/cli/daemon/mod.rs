@@ -1,6 +1,7 @@
 //! Tests broker processes, covering configuration, startup, logging, restarts and networking.
 
 mod correlation_id;
+mod failed_joins;
 mod gateways;
 pub(super) mod log_flood;
 mod log_output;

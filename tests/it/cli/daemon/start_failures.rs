@@ -115,12 +115,6 @@ const CASES: &[(i32, &str, &str, &[&str])] = &[
         &["failed to resolve", "use an IP address"],
     ),
     (
-        3,
-        "zeebe.broker.network.advertisedHost",
-        "nobody.invalid",
-        &["failed to resolve"],
-    ),
-    (
         2,
         "zeebe.broker.network.advertisedHost",
         "::1",
@@ -222,16 +216,14 @@ fn startup_errors_name_setting_and_remedy() {
         variables.retain(|(name, _)| *name != variable);
         variables.push((&variable, value.clone()));
         let words = words.iter().copied().chain([setting, &variable, &value]);
-        // A node waits for its advertised name to resolve, whereas `doctor` reports the failure.
-        let is_awaited = setting.ends_with("advertisedHost") && value.ends_with(".invalid");
         let output = phalanx(&variables)
-            .arg(if is_awaited { "doctor" } else { "broker" })
+            .arg("broker")
             .current_dir(fixture.directory())
             .output()
             .unwrap();
         expect_error(&format!("{setting}={value}"), &output, exit, words);
 
-        if !is_awaited && !is_port_taken {
+        if !is_port_taken {
             let check = phalanx(&variables)
                 .args(["config", "check"])
                 .current_dir(fixture.directory())

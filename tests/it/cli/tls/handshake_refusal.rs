@@ -8,8 +8,7 @@ use phalanx_test_support::TestCa;
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair, date_time_ymd};
 
 use crate::cli::fixture::{
-    BrokerFixture, BrokerProcess, BrokerSecurity, TIMEOUT, alive, final_error, phalanx,
-    wait_for_view,
+    BrokerFixture, BrokerProcess, BrokerSecurity, TIMEOUT, alive, final_error, wait_for_view,
 };
 use crate::support::wait_until;
 use crate::tls::openssl_recipes::NodeCertFiles;
@@ -47,11 +46,6 @@ fn start_contact_point(fixture: &BrokerFixture, ca: &TestCa, trusted: &str) -> B
     contact
 }
 
-fn doctor(fixture: &BrokerFixture, security: &BrokerSecurity) -> String {
-    let mut command = phalanx(&fixture.variables(1, security, &[0]));
-    String::from_utf8(command.arg("doctor").output().unwrap().stdout).unwrap()
-}
-
 fn wait_for_log_line(broker: &BrokerProcess, words: &[&str]) {
     wait_until(&format!("a log line contains {words:?}"), TIMEOUT, || {
         let log = broker.process.stderr();
@@ -80,11 +74,6 @@ fn joiner_refused_by_alert_exits_with_remedy_and_correlation_id() {
         ),
     ] {
         let security = write_files(&fixture, 1, [&own.chain, &own.key, &ours.pem()]);
-        let report = doctor(&fixture, &security);
-        for words in [code, "FAILS the TLS handshake", "The peer refused", hint] {
-            assert!(report.contains(words), "expected {words:?} in: {report}");
-        }
-
         let mut joiner = fixture.start_with(1, &security, &[0]);
         assert_eq!(joiner.wait().code(), Some(4));
         let log = joiner.process.stderr();
@@ -103,7 +92,7 @@ fn joiner_refused_by_alert_exits_with_remedy_and_correlation_id() {
 /// The contact point's copy of the joiner's CA certificate isn't valid yet, which TLS reports as
 /// expired.
 #[test]
-fn doctor_does_not_guess_clock_direction_from_an_alert() {
+fn expiry_alert_suggests_comparing_clocks() {
     let ca_key = KeyPair::generate().unwrap();
     let mut ca = CertificateParams::default();
     ca.distinguished_name.push(DnType::CommonName, "theirs");
@@ -119,10 +108,8 @@ fn doctor_does_not_guess_clock_direction_from_an_alert() {
     let ours = TestCa::new("ours");
     let contact = start_contact_point(&fixture, &ours, &future_ca);
     let security = write_files(&fixture, 1, [&chain, &key.serialize_pem(), &ours.pem()]);
-    let report = doctor(&fixture, &security);
-    for words in ["CertificateExpired", "compare the clocks"] {
-        assert!(report.contains(words), "expected {words:?} in: {report}");
-    }
-    assert!(!report.contains("the local clock is"), "{report}");
+    let joiner = fixture.start_with(1, &security, &[0]);
+    wait_for_log_line(&joiner, &["CertificateExpired"]);
+    wait_for_log_line(&joiner, &["compare the clocks"]);
     wait_for_log_line(&contact, &["CertificateNotYetValid"]);
 }

@@ -94,18 +94,17 @@ fn refusal_is_reported_once_on_each_side() {
 }
 
 #[test]
-fn doctor_does_not_call_timeout_a_refusal() {
+fn handshake_timeout_is_not_logged_as_refusal() {
     let fixture = BrokerFixture::new(2);
     let _silent = std::net::TcpListener::bind(("127.0.0.1", fixture.port(0))).unwrap();
-    let mut command = phalanx(&fixture.variables(1, &fixture.certificates()[1], &[0]));
-    command.env("ZEEBE_BROKER_NETWORK_SECURITY_HANDSHAKETIMEOUT", "500ms");
-    let stdout = String::from_utf8(command.arg("doctor").output().unwrap().stdout).unwrap();
-    assert!(
-        stdout.contains("HandshakeTimeout")
-            && !stdout.contains("refused the peer")
-            && !stdout.contains("refused this node"),
-        "{stdout}"
-    );
+    let mut variables = fixture.variables(1, &fixture.certificates()[1], &[0]);
+    let timeout = "ZEEBE_BROKER_NETWORK_SECURITY_HANDSHAKETIMEOUT";
+    variables.push((timeout, "500ms".to_owned()));
+    let joiner = fixture.start_with_env(1, &variables);
+    let log = joiner
+        .process
+        .wait_for_stderr("cannot reach a contact point");
+    assert!(!log.contains("refused"), "{log}");
 }
 
 /// A node that keeps retrying never prints a final error, so it logs the remedy once instead.
@@ -188,26 +187,16 @@ fn missing_ca_is_reported_at_both_ends() {
         }),
         BrokerSecurity::Plain => unreachable!(),
     };
-    for (security, by, words) in [
-        (
-            security(1),
-            "This node refused the peer",
-            "was signed by C=AU, O=Widgits, which is not among the",
-        ),
-        (
-            trusting,
-            "The peer refused this node",
-            "the other node does not trust C=AU, O=Widgits",
-        ),
+    let mut refused = fixture.start_with(1, &trusting, &[0]);
+    assert_eq!(refused.wait().code(), Some(4));
+    let log = refused.process.stderr();
+    for words in [
+        "refused this node: UnknownIssuer",
+        "the other node does not trust C=AU, O=Widgits",
     ] {
-        let output = phalanx(&fixture.variables(1, &security, &[0]))
-            .arg("doctor")
-            .output()
-            .unwrap();
-        let stdout = String::from_utf8(output.stdout).unwrap();
         assert!(
-            stdout.contains(&format!("UnknownIssuer. {by}")) && stdout.contains(words),
-            "{stdout}"
+            final_error(&log).contains(words),
+            "the final error should contain {words:?}: {log}"
         );
     }
     let mut joiner = fixture.start_with(1, &security(1), &[0]);

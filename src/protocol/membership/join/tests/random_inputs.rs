@@ -42,7 +42,7 @@ fn random_frames_and_closes_never_panic() {
 fn interfere(world: &mut AdmissionNetwork, rng: &mut Pcg64) {
     let now = world.now;
     let [n, peer] = [(); 2].map(|()| rng.random_range(0..NODES));
-    let (peer_id, peer_addr) = (world.id(peer), world.nodes[peer].addr);
+    let peer_id = world.id(peer);
     let links = world.nodes[n].membership.links.ids();
     let link = links.choose(rng).copied().unwrap_or(LinkId::dialed(0));
     match rng.random_range(0..200) {
@@ -72,8 +72,7 @@ fn interfere(world: &mut AdmissionNetwork, rng: &mut Pcg64) {
             let next = node.local.generation().next();
             node.as_joiner().raise_generation(next);
         }),
-        158..161 => world.with(n, |node| node.reload_tls(now)),
-        161 => world.with(n, |node| node.dry_run(now, vec![peer_addr])),
+        158..162 => world.with(n, |node| node.reload_tls(now)),
         162 => world.leave(n),
         _ => {
             if let Some((id, identity)) = world.nodes[0].verifications.pop() {

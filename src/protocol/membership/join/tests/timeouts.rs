@@ -59,10 +59,7 @@ fn join_through_silent_contact_times_out() {
         world.join(JOINER, CONTACT);
         world.nodes[CONTACT].is_down = true;
         assert_times_out(&mut world, JOINER, JOIN_REPLY_TIMEOUT);
-        assert!(matches!(
-            world.outcomes(JOINER)[..],
-            [JoinOutcome::Unreachable { .. }]
-        ));
+        assert_eq!(world.outcomes(JOINER), [JoinOutcome::Unreachable]);
     }
 }
 
