@@ -99,7 +99,8 @@ impl MetricsPort {
 pub struct AdminTlsConfig {
     /// The server's certificate and private key.
     pub credentials: Credentials,
-    /// An optional revocation file, listing the client keys to refuse.
+    /// An optional revocation file, listing the client keys to refuse. If the node uses the same
+    /// path, the port shares the node's list.
     pub revoked_certificates: Option<PathBuf>,
     /// Lets clients read metrics by presenting a certificate instead of the token. If `None`,
     /// client certificates aren't requested.

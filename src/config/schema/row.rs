@@ -31,8 +31,6 @@ pub struct SettingSpec {
     pub is_list: bool,
     /// A one-line description.
     pub help: &'static str,
-    /// Whether a change can take effect without a restart.
-    pub(crate) is_reloadable: bool,
     /// For a path, the alternative setting that takes the file's contents.
     pub(crate) inline: Option<&'static Self>,
     pub(super) conflicts: &'static [&'static Self],
@@ -167,7 +165,6 @@ impl<T> Row<T, Optional> {
                 kind: value.kind,
                 is_list: false,
                 help,
-                is_reloadable: false,
                 inline: None,
                 conflicts: &[],
                 default: "",
@@ -210,11 +207,6 @@ impl<T> Row<T, Optional> {
 impl<T, S: Shape> Row<T, S> {
     pub(super) const fn only(mut self, role: Role) -> Self {
         self.spec.role = Some(role);
-        self
-    }
-
-    pub(super) const fn reloadable(mut self) -> Self {
-        self.spec.is_reloadable = true;
         self
     }
 

@@ -37,7 +37,7 @@ enum CertsCommand {
     Node(Box<node::NodeCertArgs>),
     /// Check whether a running cluster would accept a new chain file.
     Check(check::CertCheckArgs),
-    /// Reload a node's certificates and related settings immediately.
+    /// Reload a node's certificates, tokens, revocations and contact points immediately.
     Reload(reload::ReloadArgs),
     /// Print a revocation file entry for a certificate.
     Revoke(revoke::RevokeArgs),

@@ -4,6 +4,7 @@
 use std::fs;
 use std::path::Path;
 
+use phalanx_test_support::TestCa;
 use phalanx_trust::DevCertificates;
 use serde_json::Value;
 
@@ -99,10 +100,8 @@ fn issue(fixture: &BrokerFixture, ca: &DevCertificates, id: usize, name: &str) -
     }
 }
 
-/// Certificate rules are reloaded too, while any other changed settings are only listed. An invalid
-/// file changes nothing.
 #[test]
-fn reload_applies_changed_tls_settings() {
+fn changed_tls_settings_need_a_restart() {
     let fixture = BrokerFixture::new(2);
     let ca = DevCertificates::new(now()).unwrap();
     let security: Vec<_> = (0..2)
@@ -118,27 +117,27 @@ fn reload_applies_changed_tls_settings() {
     };
     write("none", "node-{memberId}", 2);
     let file = config.to_str().unwrap();
-    let variables = fixture.variables(0, &security[0], &[0, 1]);
+    let mut variables = fixture.variables(0, &security[0], &[0, 1]);
+    let interval = "ZEEBE_BROKER_NETWORK_SECURITY_RELOADINTERVAL";
+    variables.push((interval, "1d".to_owned()));
     let brokers = [
         fixture.start_with_args(0, &variables, &["--config", file]),
         fixture.start(1, &security[1]),
     ];
     wait_for_view(&brokers.iter().collect::<Vec<_>>(), &alive(0..2));
 
-    write("required", "(node|other)-{memberId}", 5);
+    write("required", "nobody", 5);
     let (code, out, _) = reload(&fixture, &[]);
     assert_eq!(code, Some(0));
     let view: Value = serde_json::from_str(&out).unwrap();
     let key = |name: &str| format!("zeebe.broker.{name}");
-    let applied = [
+    let changed = [
         key("network.security.clientAuth"),
         key("network.security.peerIdentity.commonName"),
+        key("cluster.membership.gossipFanout"),
     ];
-    assert_eq!(view["applied"], serde_json::json!(applied));
-    assert_eq!(
-        view["needs_restart"],
-        serde_json::json!([key("cluster.membership.gossipFanout")])
-    );
+    assert_eq!(view["applied"], serde_json::json!([]));
+    assert_eq!(view["needs_restart"], serde_json::json!(changed));
     let effective = |name: &str| {
         let settings = brokers[0].get("/config").unwrap();
         let found = settings
@@ -148,13 +147,14 @@ fn reload_applies_changed_tls_settings() {
             .find(|setting| setting["key"] == key(name));
         found.unwrap()["value"].clone()
     };
-    assert_eq!(effective("network.security.clientAuth"), "required");
+    assert_eq!(effective("network.security.clientAuth"), "none");
     assert_eq!(effective("cluster.membership.gossipFanout"), 2);
 
-    // The broker rejects both a rule that would exclude every member and an invalid file.
-    write("required", "nobody", 2);
-    let (code, _, err) = reload(&fixture, &[]);
-    assert_eq!(code, Some(1), "{err}");
+    // An invalid configuration is reported, but doesn't hold up a renewal.
+    let BrokerSecurity::Tls(files) = &security[0] else {
+        unreachable!("both brokers use TLS");
+    };
+    replace_files(files, &issue(&fixture, &ca, 0, "renewed"));
     fs::write(
         &config,
         "zeebe: {broker: {network: {security: {clientAuth: perhaps}}}}",
@@ -163,14 +163,60 @@ fn reload_applies_changed_tls_settings() {
     brokers[0].signal("HUP");
     wait_until("the log names the fault", TIMEOUT, || {
         let log = brokers[0].process.stderr();
-        if log.contains("perhaps") && log.contains("SIGHUP") {
+        if ["perhaps", "SIGHUP", "renewed-0"]
+            .iter()
+            .all(|it| log.contains(it))
+        {
             Ok(())
         } else {
             Err(log)
         }
     });
     wait_for_view(&brokers.iter().collect::<Vec<_>>(), &alive(0..2));
-    assert_eq!(effective("network.security.clientAuth"), "required");
+    assert_eq!(effective("network.security.clientAuth"), "none");
+}
+
+/// A certificate that only the system's roots vouch for must name a listed host.
+#[test]
+fn reloaded_contact_points_list_their_hosts() {
+    let fixture = BrokerFixture::new(2);
+    let write = |name: &str, text: &str| fs::write(fixture.directory().join(name), text).unwrap();
+    let (company, public) = (TestCa::new("company"), TestCa::new("public"));
+    let (own, peer) = (company.issue("node-0"), public.issue("localhost"));
+    write("system.pem", &public.pem());
+    write("0.pem", &own.chain);
+    write("0.key", &own.key);
+    write("1.pem", &(peer.chain + &company.pem()));
+    write("1.key", &peer.key);
+    let security = [0, 1].map(|id| {
+        BrokerSecurity::Tls(NodeCertFiles {
+            chain: format!("{id}.pem").into(),
+            key: format!("{id}.key").into(),
+            trusted: None,
+        })
+    });
+    let configure = |host: &str| {
+        let settings = format!(
+            "zeebe.broker.network.security.systemRoots: true\n\
+             zeebe.broker.cluster.initialContactPoints: {host}:{}\n",
+            fixture.port(0)
+        );
+        write("broker.yaml", &settings);
+    };
+    configure("127.0.0.1");
+    let mut variables = fixture.variables(0, &security[0], &[]);
+    variables.retain(|(name, _)| !name.ends_with("INITIALCONTACTPOINTS"));
+    variables.push(("SSL_CERT_FILE", "system.pem".to_owned()));
+    let broker = fixture.start_with_args(0, &variables, &["--config", "broker.yaml"]);
+    wait_for_view(&[&broker], &alive([0]));
+    let mut refused = fixture.start_with(1, &security[1], &[0]);
+    assert_eq!(refused.wait().code(), Some(4));
+
+    configure("localhost");
+    let (code, _, err) = reload(&fixture, &[]);
+    assert_eq!(code, Some(0), "{err}");
+    let admitted = fixture.start_with(1, &security[1], &[0]);
+    wait_for_view(&[&broker, &admitted], &alive(0..2));
 }
 
 #[test]
@@ -204,10 +250,10 @@ fn reload_cannot_enable_tls_without_restart() {
     let security = "{enabled: true, certificateChainPath: a.pem, privateKeyPath: a.key}";
     let text = format!("zeebe: {{broker: {{network: {{security: {security}}}}}}}");
     fs::write(&config, text).unwrap();
-    let (code, _, err) = reload(&fixture, &[]);
-    assert_eq!(code, Some(1));
+    let (code, out, err) = fixture.run_admin(0, &["certs", "reload"]);
+    assert_eq!(code, Some(0), "{err}");
     for words in ["need a restart", "zeebe.broker.network.security.enabled"] {
-        assert!(err.contains(words), "expected {words:?} in: {err}");
+        assert!(out.contains(words), "expected {words:?} in: {out}");
     }
 }
 
@@ -296,37 +342,4 @@ fn reload_applies_changed_tokens() {
             .then_some(())
             .ok_or(members)
     });
-}
-
-#[test]
-fn revocation_during_failed_reload_is_reported() {
-    let fixture = BrokerFixture::new(1);
-    let ca = DevCertificates::new(now()).unwrap();
-    let files = issue(&fixture, &ca, 0, "first");
-    let revoked = fixture.directory().join("revoked");
-    fs::write(&revoked, "").unwrap();
-    let mut variables = fixture.variables(0, &BrokerSecurity::Tls(files.clone()), &[]);
-    variables.extend([
-        (
-            "ZEEBE_BROKER_NETWORK_SECURITY_RELOADINTERVAL",
-            "1s".to_owned(),
-        ),
-        (
-            "ZEEBE_BROKER_NETWORK_SECURITY_REVOKEDCERTIFICATESPATH",
-            revoked.display().to_string(),
-        ),
-    ]);
-    let broker = fixture.start_with_env(0, &variables);
-    wait_for_view(&[&broker], &alive(0..1));
-    let wait_for_reports = |count| {
-        wait_until("the failed reload is logged", TIMEOUT, || {
-            let log = broker.process.stderr();
-            let reports = log.matches("ignoring any new revocations").count();
-            (reports == count).then_some(()).ok_or(log)
-        });
-    };
-    fs::rename(issue(&fixture, &ca, 0, "second").key, &files.key).unwrap();
-    wait_for_reports(1);
-    fs::write(&revoked, "0".repeat(64)).unwrap();
-    wait_for_reports(2);
 }
