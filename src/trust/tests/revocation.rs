@@ -142,6 +142,50 @@ fn empty_revocation_file_causes_warning() {
 }
 
 #[test]
+fn key_stays_revoked_until_commented_out() {
+    const MISSING: Option<&str> = Some("missing-revocations");
+    const INVALID: Option<&str> = Some("bad-revocation");
+    let node = RevocationFixture::new();
+    let leaked = node.issue();
+    let certificate = ParsedCertificate::from_der(&leaked).unwrap();
+    let file = node.directory.path().join("revoked");
+    fs::write(&file, "").unwrap();
+    let mut list = RevocationList::load(Some(&file)).unwrap();
+    for (text, is_revoked, problem) in [
+        ("KEY", true, None),
+        ("", true, MISSING),
+        ("# KEY", false, None),
+        ("", false, None),
+        // The key is revoked again below the old comment, which doesn't count a second time.
+        ("# KEY\nKEY", true, None),
+        ("# KEY\n", true, MISSING),
+        ("", true, MISSING),
+        ("# KEY\n", true, MISSING),
+        ("# KEY\n# KEY", false, None),
+        // An entry can be uncommented and commented out again.
+        ("KEY", true, None),
+        ("# KEY", false, None),
+        // An invalid file can revoke a key, but not readmit one.
+        ("typo\nKEY", true, INVALID),
+        ("typo\n# KEY", true, INVALID),
+        // Duplicates must all be commented out.
+        ("KEY\nKEY", true, None),
+        ("# KEY\n", true, MISSING),
+        ("# KEY\nKEY", true, None),
+        ("# KEY\n# KEY", false, None),
+        ("KEY", true, None),
+    ] {
+        fs::write(&file, text.replace("KEY", &key_of(&leaked).to_string())).unwrap();
+        let error = list.reload().err();
+        assert_eq!(error.map(|it| it.reason()), problem, "{text:?}");
+        assert_eq!(list.check(&certificate).is_err(), is_revoked, "{text:?}");
+    }
+    fs::remove_file(&file).unwrap();
+    assert_eq!(list.reload().unwrap_err().reason(), "missing-file");
+    assert!(list.check(&certificate).is_err());
+}
+
+#[test]
 fn revoked_ca_invalidates_every_path_through_it() {
     let node = RevocationFixture::new();
     let root_key = &node.cluster.root_key;

@@ -20,15 +20,16 @@ use rustls::{
 
 use crate::load::error::{CertLoadError, CertLoadErrorKind, CertSource};
 use crate::load::input::LoadedPem;
-use crate::verify::revocation::RevokedKeys;
+use crate::verify::revocation::RevocationList;
 use crate::x509::certificate::ParsedCertificate;
 use crate::x509::signature::{provider, verify_issued};
 
 /// Verifies client certificates, refusing those that are revoked or publicly trusted.
 #[derive(Debug)]
-pub(crate) struct ClientVerifier {
+pub struct ClientVerifier {
     inner: Arc<dyn ClientCertVerifier>,
-    revocations: RevokedKeys,
+    cas: Vec<ParsedCertificate>,
+    revocations: RevocationList,
     /// The listed CAs that have been revoked, directly or through a listed CA above them. Clients
     /// needn't send these certificates.
     revoked_cas: Vec<ParsedCertificate>,
@@ -37,18 +38,18 @@ pub(crate) struct ClientVerifier {
 impl ClientVerifier {
     /// Trusts the CAs in the PEM file `file`. Clients without a certificate are accepted unless
     /// `is_required` is set.
-    pub(crate) fn load(
-        file: &Path,
-        is_required: bool,
-        revocations: RevokedKeys,
-    ) -> Result<Self, CertLoadError> {
+    ///
+    /// # Errors
+    ///
+    /// Returns a [`CertLoadError`] if the file doesn't contain a usable CA.
+    pub fn load(file: &Path, is_required: bool) -> Result<Self, CertLoadError> {
         let input = LoadedPem::read(CertSource::TrustedCertificates, file)?;
         let unusable = |detail: String| {
             input.error(CertLoadErrorKind::NoCertificate {
                 found: format!("the file contains no usable CA ({detail})"),
             })
         };
-        let mut cas = input.certificates()?;
+        let cas = input.certificates()?;
         let mut roots = RootCertStore::empty();
         for ca in &cas {
             let added = roots.add(ca.der().clone());
@@ -58,17 +59,30 @@ impl ClientVerifier {
         if !is_required {
             builder = builder.allow_unauthenticated();
         }
-        let mut verifier = Self {
+        Ok(Self {
             inner: builder
                 .build()
                 .map_err(|error| unusable(error.to_string()))?,
+            cas,
+            revocations: RevocationList::default(),
+            revoked_cas: Vec::new(),
+        })
+    }
+
+    /// Returns a copy of this verifier that refuses the keys in `revocations`.
+    #[must_use]
+    pub fn with_revocations(&self, revocations: RevocationList) -> Self {
+        let mut verifier = Self {
+            inner: Arc::clone(&self.inner),
+            cas: self.cas.clone(),
             revocations,
             revoked_cas: Vec::new(),
         };
+        let mut cas = self.cas.clone();
         while let Some(index) = cas.iter().position(|ca| verifier.is_revoked(ca)) {
             verifier.revoked_cas.push(cas.swap_remove(index));
         }
-        Ok(verifier)
+        verifier
     }
 
     fn is_revoked(&self, certificate: &ParsedCertificate) -> bool {
@@ -243,11 +257,12 @@ mod tests {
         extended_key_usage, policies,
     };
 
-    fn revoke(der: &CertificateDer<'_>) -> RevokedKeys {
+    fn revoke(der: &CertificateDer<'_>) -> RevocationList {
         let certificate = ParsedCertificate::from_der(der).unwrap();
         let entry = crate::Fingerprint::of(certificate.spki()).to_string();
-        let file = LoadedPem::from_bytes(CertSource::RevokedCertificates, entry.as_bytes());
-        RevokedKeys::read(&file).unwrap().0
+        let file = tempfile::NamedTempFile::new().unwrap();
+        fs::write(&file, entry).unwrap();
+        RevocationList::load(Some(file.path())).unwrap()
     }
 
     #[test]
@@ -265,7 +280,8 @@ mod tests {
         ] {
             fs::write(&file, chain_file(&listed)).unwrap();
             let refusal = |revoked| {
-                let verifier = ClientVerifier::load(file.path(), false, revoke(revoked)).unwrap();
+                let verifier = ClientVerifier::load(file.path(), false).unwrap();
+                let verifier = verifier.with_revocations(revoke(revoked));
                 verifier.verify_client_cert(&client, &sent, now).err()
             };
             assert_eq!(refusal(&root), Some(CertificateError::Revoked.into()));
@@ -285,7 +301,8 @@ mod tests {
         let leaf = || CertBuilder::v3("prometheus", "scrapers");
         let good = issue(leaf());
         let revoked = issue(leaf());
-        let verifier = ClientVerifier::load(&file, false, revoke(&revoked)).unwrap();
+        let verifier = ClientVerifier::load(&file, false).unwrap();
+        let verifier = verifier.with_revocations(revoke(&revoked));
         let now = UnixTime::since_unix_epoch(Duration::from_secs(NOW.as_secs()));
         let fault = |presented: &CertificateDer<'_>| {
             let verdict = verifier.verify_client_cert(presented, &[], now).err()?;

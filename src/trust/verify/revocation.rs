@@ -10,48 +10,132 @@
 //!
 //! A hash inside a comment is also an error, as it was probably appended to a file with no trailing
 //! newline. Commenting out a whole entry is allowed.
+//!
+//! On a running node, a key stays revoked until its line is commented out. An emptied, truncated or
+//! outdated file merely lacks the line, so it can't readmit anyone.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
 
 use super::error::VerifyError;
-use crate::load::error::{CertLoadError, CertLoadErrorKind};
+use crate::load::error::{CertLoadError, CertLoadErrorKind, CertSource};
 use crate::load::input::LoadedPem;
 use crate::store::warning::TlsWarning;
 use crate::x509::certificate::ParsedCertificate;
 use crate::x509::fingerprint::Fingerprint;
 
-/// The set of revoked public keys. See the [module documentation](self) for the file format.
+/// The revoked public keys, and the file to reload them from.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct RevokedKeys {
-    keys: BTreeSet<Fingerprint>,
+pub struct RevocationList {
+    file: Option<PathBuf>,
+    /// For each key, how many lines named it when the file last revoked it, counting those already
+    /// commented out.
+    ///
+    /// Undoing the revocation takes that many commented-out lines. A key can be revoked again below
+    /// an old comment, and a file that is truncated between the two must not readmit it.
+    keys: BTreeMap<Fingerprint, usize>,
 }
 
-impl RevokedKeys {
-    /// Parses a revocation file, warning if it has no entries.
+/// The contents of a revocation file.
+#[derive(Default)]
+struct Entries {
+    lines: BTreeMap<Fingerprint, LineCounts>,
+    /// The error for the first invalid line.
+    invalid: Option<CertLoadError>,
+}
+
+/// How many lines name one key.
+#[derive(Clone, Copy, Default)]
+struct LineCounts {
+    active: usize,
+    commented: usize,
+}
+
+impl RevocationList {
+    /// Loads the list at startup. Without a file, nothing is revoked.
     ///
     /// # Errors
     ///
-    /// Returns a [`CertLoadError`] for the first invalid line.
-    pub(crate) fn read(input: &LoadedPem) -> Result<(Self, Vec<TlsWarning>), CertLoadError> {
-        let text = String::from_utf8_lossy(input.bytes()).replace("\r\n", "\n");
-        let lines = text.trim_start_matches('\u{feff}').split(['\n', '\r']);
-        let mut keys = BTreeSet::new();
-        for (entry, line) in lines.map(str::trim).zip(1..) {
-            let invalid = || input.error(CertLoadErrorKind::BadRevocation { line });
-            if entry.starts_with('#') {
-                if contains_hash(entry) && parse_entry(entry.trim_start_matches('#')).is_none() {
-                    return Err(invalid());
-                }
-            } else if !entry.is_empty() {
-                keys.insert(parse_entry(entry).ok_or_else(invalid)?);
+    /// Returns a [`CertLoadError`] if the file is unreadable or contains an invalid line.
+    pub fn load(file: Option<&Path>) -> Result<Self, CertLoadError> {
+        Self::default().with_file(file)
+    }
+
+    /// Returns a copy that follows `file` from now on. Revoked keys stay revoked, as in a reload.
+    ///
+    /// # Errors
+    ///
+    /// Returns a [`CertLoadError`] if `file` is a different file and is unreadable or invalid.
+    pub(crate) fn with_file(&self, file: Option<&Path>) -> Result<Self, CertLoadError> {
+        let mut list = self.clone();
+        if file != self.file() {
+            list.file = file.map(Path::to_owned);
+            list.merge_file()?;
+        }
+        Ok(list)
+    }
+
+    /// Rereads the file, adding the keys it lists and removing those newly commented out.
+    ///
+    /// # Errors
+    ///
+    /// Returns a [`CertLoadError`] if the file is unreadable or invalid, or if it has lost an entry,
+    /// which a restart would readmit. The file's valid entries take effect regardless.
+    pub fn reload(&mut self) -> Result<(), CertLoadError> {
+        let missing = self.merge_file()?;
+        let Some(&first) = missing.first() else {
+            return Ok(());
+        };
+        Err(CertLoadError {
+            cert_source: CertSource::RevokedCertificates,
+            file: self.file.clone(),
+            kind: CertLoadErrorKind::MissingRevocations {
+                count: missing.len(),
+                first,
+            },
+        })
+    }
+
+    /// Applies the file's entries, returning the keys that stay revoked without an entry.
+    fn merge_file(&mut self) -> Result<Vec<Fingerprint>, CertLoadError> {
+        let Entries { lines, invalid } = match &self.file {
+            Some(file) => Entries::read(file)?,
+            None => Entries::default(),
+        };
+        for (key, counts) in &lines {
+            if counts.active > 0 {
+                self.keys.insert(*key, counts.active + counts.commented);
             }
         }
-        let mut warnings = Vec::new();
-        if keys.is_empty() {
-            let file = input.name();
-            warnings.push(TlsWarning::NothingRevoked { file });
+        // The invalid line may be a damaged entry, so don't undo anything.
+        if let Some(error) = invalid {
+            return Err(error);
         }
-        Ok((Self { keys }, warnings))
+        let counts = |key: &Fingerprint| lines.get(key).copied().unwrap_or_default();
+        self.keys
+            .retain(|key, total| counts(key).commented < *total);
+        let keys = self.keys.keys().copied();
+        Ok(keys.filter(|key| counts(key).active == 0).collect())
+    }
+
+    /// Returns the path of the revocation file, if there is one.
+    #[must_use]
+    pub fn file(&self) -> Option<&Path> {
+        self.file.as_deref()
+    }
+
+    /// Returns the number of revoked keys.
+    #[must_use]
+    pub fn key_count(&self) -> usize {
+        self.keys.len()
+    }
+
+    /// Warns if a file is configured but revokes nothing.
+    pub(crate) fn empty_warning(&self) -> Option<TlsWarning> {
+        let file = self.file()?.display().to_string();
+        self.keys
+            .is_empty()
+            .then_some(TlsWarning::NothingRevoked { file })
     }
 
     /// Fails if the certificate's public key has been revoked.
@@ -59,7 +143,7 @@ impl RevokedKeys {
         // Also match the certificate's hash, in case the operator listed that by mistake. It won't
         // stop a determined attacker, but it honours the intent.
         let hashes = [&**certificate.spki(), &**certificate.der()].map(Fingerprint::of);
-        if self.keys.is_empty() || !hashes.iter().any(|hash| self.keys.contains(hash)) {
+        if self.keys.is_empty() || !hashes.iter().any(|hash| self.keys.contains_key(hash)) {
             Ok(())
         } else {
             Err(VerifyError::Revoked {
@@ -67,6 +151,30 @@ impl RevokedKeys {
                 key: hashes[0],
             })
         }
+    }
+}
+
+impl Entries {
+    fn read(file: &Path) -> Result<Self, CertLoadError> {
+        let input = LoadedPem::read(CertSource::RevokedCertificates, file)?;
+        let text = String::from_utf8_lossy(input.bytes()).replace("\r\n", "\n");
+        let lines = text.trim_start_matches('\u{feff}').split(['\n', '\r']);
+        let mut entries = Self::default();
+        for (text, line) in lines.map(str::trim).zip(1..) {
+            let is_comment = text.starts_with('#');
+            if text.is_empty() || (is_comment && !contains_hash(text)) {
+                continue;
+            }
+            match parse_entry(text.trim_start_matches('#')) {
+                Some(key) if is_comment => entries.lines.entry(key).or_default().commented += 1,
+                Some(key) => entries.lines.entry(key).or_default().active += 1,
+                None => {
+                    let error = || input.error(CertLoadErrorKind::BadRevocation { line });
+                    entries.invalid.get_or_insert_with(error);
+                }
+            }
+        }
+        Ok(entries)
     }
 }
 

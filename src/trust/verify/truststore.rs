@@ -11,7 +11,7 @@ use rustls::pki_types::{CertificateDer, ServerName, SignatureVerificationAlgorit
 use super::anchor_origin::AnchorOrigin;
 use super::error::{NotCaReason, VerifyError};
 use super::identity::IdentityRules;
-use super::revocation::RevokedKeys;
+use super::revocation::RevocationList;
 use super::signature_cache::{CachedAlgorithm, SignatureCache};
 use crate::x509::certificate::ParsedCertificate;
 use crate::x509::distinguished_name::DistinguishedName;
@@ -26,7 +26,7 @@ pub(crate) struct Truststore {
     /// Unless there are identity rules, a publicly trusted certificate must cover one of these
     /// hosts.
     contact_hosts: Vec<ServerName<'static>>,
-    revocations: RevokedKeys,
+    revocations: RevocationList,
     /// Set if the nodes in this process share a cache.
     signature_cache: OnceLock<SignatureCache>,
 }
@@ -48,16 +48,16 @@ impl Truststore {
             anchors: Vec::new(),
             identity,
             contact_hosts,
-            revocations: RevokedKeys::default(),
+            revocations: RevocationList::default(),
             signature_cache: OnceLock::new(),
         }
     }
 
-    pub(crate) fn set_revocations(&mut self, revocations: RevokedKeys) {
+    pub(crate) fn set_revocations(&mut self, revocations: RevocationList) {
         self.revocations = revocations;
     }
 
-    pub(crate) const fn revocations(&self) -> &RevokedKeys {
+    pub(crate) const fn revocations(&self) -> &RevocationList {
         &self.revocations
     }
 

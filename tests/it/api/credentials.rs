@@ -13,7 +13,7 @@ use rcgen::CertificateParams;
 use tempfile::TempDir;
 use tokio::time::sleep;
 
-use super::revocation::key_hash;
+use super::revocation::{has_failed_reload, key_hash};
 use crate::support::with_timeout;
 
 type TestResult<T = ()> = Result<T, Box<dyn Error + Send + Sync>>;
@@ -109,6 +109,8 @@ async fn reloads_survive_a_panicking_edit() -> TestResult {
         .credentials(pem(&TestCa::new("company").issue("node-0")))
         .start()
         .await?;
+    let invalid = node.set_credentials(Credentials::pem("", "")).await;
+    assert!(invalid.is_err() && has_failed_reload(&node));
     let handle = node.clone();
     let caller = tokio::spawn(async move {
         let edit = |tls: &mut phalanx::TlsConfig| {
@@ -118,6 +120,10 @@ async fn reloads_survive_a_panicking_edit() -> TestResult {
         handle.reload_tls_with(edit).await
     });
     let result = caller.await;
+    assert!(
+        has_failed_reload(&node),
+        "the earlier problem should remain"
+    );
 
     // This would also fail if the unfinished edit had been kept.
     node.reload_tls().await?;

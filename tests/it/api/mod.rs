@@ -13,6 +13,6 @@ mod live_view;
 mod membership_only;
 mod messaging;
 mod metrics;
-mod revocation;
+pub(crate) mod revocation;
 mod rolling_restart;
 mod serialization;

@@ -2,18 +2,22 @@
 
 use std::error::Error;
 use std::fs;
+use std::net::IpAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use phalanx::errors::ReloadError;
 use phalanx::options::SwimConfig;
 use phalanx::simulation::{Testbed, for_each_seed};
 use phalanx::{Credentials, Event, Node, NodeBuilder, StreamItem};
 use phalanx_common::Timestamp;
-use phalanx_node::AdminHandle;
+use phalanx_gossip::wire::message::{GossipMessage, encode_message};
+use phalanx_node::{AdminHandle, Diagnosis, ProblemCode};
 use phalanx_test_support::{TestCa, TestCertificate, seeds};
 use phalanx_trust::{CertificateInfo, certificates_from_pem};
 use rcgen::{CertificateParams, date_time_ymd};
 use tempfile::TempDir;
+use tokio::sync::oneshot;
 use tokio::time::sleep;
 
 use crate::support::with_timeout;
@@ -21,6 +25,9 @@ use crate::support::with_timeout;
 /// Certificate lifetimes.
 const SHORT: Duration = Duration::from_secs(20);
 const LONG: Duration = Duration::from_secs(86_400);
+
+/// Long enough for a node to notice that its files have changed.
+const FILE_POLLS: Duration = Duration::from_secs(30);
 
 type TestResult<T = ()> = Result<T, Box<dyn Error + Send + Sync>>;
 
@@ -35,6 +42,182 @@ fn revoked_members_datagrams_stay_rejected_across_reloads() {
             pair.node.reload_tls().await?;
             pair.assert_locked_out().await;
         }
+        Ok(())
+    });
+}
+
+#[test]
+fn member_returns_only_when_commented_out() {
+    for_each_seed(seeds([1]), async |network| {
+        let pair = TwoCaPair::start(&network, [LONG, LONG]).await?;
+        let entry = key_hash(&pair.certificate.leaf);
+        fs::write(pair.path("revoked"), &entry)?;
+        pair.node.reload_tls().await?;
+
+        fs::write(pair.path("revoked"), "")?;
+        sleep(FILE_POLLS).await;
+        assert!(has_failed_reload(&pair.node));
+        pair.assert_locked_out().await;
+
+        fs::write(pair.path("revoked"), format!("# {entry}"))?;
+        sleep(FILE_POLLS).await;
+        assert!(!has_failed_reload(&pair.node));
+        with_timeout(pair.node.wait_until(|live| live.len() == 2)).await?;
+        Ok(())
+    });
+}
+
+#[test]
+fn revocation_survives_a_change_of_file() {
+    for_each_seed(seeds([1]), async |network| {
+        let pair = TwoCaPair::start(&network, [LONG, LONG]).await?;
+        fs::write(pair.path("revoked"), key_hash(&pair.certificate.leaf))?;
+        fs::write(pair.path("empty"), "")?;
+        for file in [Some(pair.path("empty")), None] {
+            let edit = |tls: &mut phalanx::TlsConfig| tls.revoked_certificates = file;
+            pair.node.reload_tls_with(edit).await?;
+            pair.assert_locked_out().await;
+            assert!(has_failed_reload(&pair.node));
+        }
+        Ok(())
+    });
+}
+
+#[test]
+fn revocation_applies_beside_half_renewed_key() {
+    for is_requested in [false, true] {
+        for_each_seed(seeds([1]), async |network| {
+            let pair = TwoCaPair::start(&network, [LONG, LONG]).await?;
+            fs::write(pair.path("1.key"), TestCertificate::self_signed(b"new").key)?;
+            fs::write(pair.path("revoked"), key_hash(&pair.certificate.leaf))?;
+            if is_requested {
+                let result = pair.node.reload_tls().await;
+                assert!(matches!(result, Err(ReloadError::Load(_))), "{result:?}");
+            } else {
+                sleep(FILE_POLLS).await;
+            }
+            pair.assert_locked_out().await;
+            Ok(())
+        });
+    }
+}
+
+#[test]
+fn certificates_reload_beside_missing_revocation_file() {
+    for_each_seed(seeds([1]), async |network| {
+        let pair = TwoCaPair::start(&network, [LONG, LONG]).await?;
+        fs::remove_file(pair.path("revoked"))?;
+        let params = CertificateParams::new(["node-1".to_owned()])?;
+        let renewed = TestCa::new("1").issue_for_key(&params, b"renewed");
+        fs::write(pair.path("1.pem"), &renewed.chain)?;
+        fs::write(pair.path("1.key"), &renewed.key)?;
+        let expiry = || {
+            AdminHandle::new(&pair.node)
+                .certificate_status()
+                .unwrap()
+                .not_after
+        };
+        let before = expiry();
+        let result = pair.node.reload_tls_without_overlap().await;
+        assert!(
+            matches!(result, Err(ReloadError::Revocations(_))),
+            "{result:?}"
+        );
+        sleep(Duration::from_secs(1)).await;
+        assert!(
+            expiry() > before,
+            "the node should present the new certificate"
+        );
+        Ok(())
+    });
+}
+
+/// Kubernetes updates a Secret by pointing a symlink at a new directory.
+#[cfg(unix)]
+#[test]
+fn revocation_file_follows_swapped_symlink() {
+    use std::os::unix::fs::symlink;
+
+    for_each_seed(seeds([1]), async |network| {
+        let pair = TwoCaPair::start(&network, [LONG, LONG]).await?;
+        fs::remove_file(pair.path("revoked"))?;
+        symlink("..data/revoked", pair.path("revoked"))?;
+        let entry = key_hash(&pair.certificate.leaf);
+        for (version, text, live) in [("a", "", 2), ("b", &entry, 1), ("c", "", 1)] {
+            fs::create_dir(pair.path(version))?;
+            fs::write(pair.path(version).join("revoked"), text)?;
+            symlink(version, pair.path("..staged"))?;
+            fs::rename(pair.path("..staged"), pair.path("..data"))?;
+            sleep(FILE_POLLS).await;
+            assert_eq!(pair.node.live().len(), live, "version {version}");
+        }
+        Ok(())
+    });
+}
+
+/// A thief who has read a member's memory also holds its signing key, which a renewal keeps.
+#[test]
+fn restart_locks_out_stolen_signing_key() {
+    for_each_seed(seeds([1]), async |network| {
+        let pair = TwoCaPair::start(&network, [LONG, LONG]).await?;
+        let (sender, stolen) = oneshot::channel();
+        let recipient = pair.node.local().id().clone();
+        let member = AdminHandle::new(&pair.member);
+        member
+            .tamper(move |mut member| {
+                let mut body = Vec::new();
+                encode_message(&GossipMessage::Gossip, &mut body);
+                let datagrams = [(); 2].map(|()| member.seal_datagram(&recipient, &body));
+                let _ = sender.send(datagrams);
+            })
+            .await;
+        let [first, second] = stolen.await?;
+        let host = network.node("thief").config()?;
+        let thief = host
+            .runtime
+            .unwrap()
+            .bind((host.bind_host.parse::<IpAddr>()?, 0).into())?;
+        let is_accepted = async |datagram: &[u8]| -> TestResult<bool> {
+            let dropped = || {
+                let stats = AdminHandle::new(&pair.node).stats().membership.datagrams;
+                assert_eq!(stats.replayed + stats.malformed, 0);
+                stats.bad_tag + stats.unknown_sender
+            };
+            let before = dropped();
+            thief.send(pair.node.addr(), datagram)?;
+            sleep(Duration::from_secs(1)).await;
+            Ok(dropped() == before)
+        };
+        let params = CertificateParams::new(["node-2".to_owned()])?;
+        let rekey = |seed: &[u8]| {
+            let new = TestCa::new("2").issue_for_key(&params, seed);
+            let credentials = Credentials::pem(&new.chain, &new.key);
+            (credentials, key_hash(&new.leaf))
+        };
+        let leaked = key_hash(&pair.certificate.leaf);
+
+        // Replacing the key of the running member isn't enough.
+        let (credentials, renewed) = rekey(b"renewed");
+        assert!(pair.member.set_credentials(credentials).await?.is_renewed);
+        sleep(Duration::from_secs(5)).await;
+        fs::write(pair.path("revoked"), &leaked)?;
+        pair.node.reload_tls().await?;
+        assert!(is_accepted(&first).await?);
+
+        // Stop it, revoke every key that it has used, and start it with a new one.
+        pair.member.leave(Duration::from_secs(5)).await;
+        fs::write(pair.path("revoked"), format!("{leaked}\n{renewed}"))?;
+        pair.node.reload_tls().await?;
+        let trusted = pair.path("2.trusted");
+        let _restarted = network
+            .node("2")
+            .credentials(rekey(b"restarted").0)
+            .configure(|config| config.tls.trusted_certificates = Some(trusted))
+            .start()
+            .await?;
+        with_timeout(pair.node.wait_until(|live| live.len() == 2)).await?;
+        sleep(Duration::from_secs(5)).await;
+        assert!(!is_accepted(&second).await?);
         Ok(())
     });
 }
@@ -195,8 +378,15 @@ impl TwoCaPair {
 }
 
 /// Returns the revocation file entry for a certificate.
-pub(super) fn key_hash(pem: &str) -> String {
+pub(crate) fn key_hash(pem: &str) -> String {
     let certificates = certificates_from_pem(pem.as_bytes()).unwrap();
     let info = CertificateInfo::of(&certificates[0]).unwrap();
     info.key_sha256.to_string()
+}
+
+pub(super) fn has_failed_reload(node: &Node) -> bool {
+    let problems = Diagnosis::of(node).problems;
+    problems
+        .iter()
+        .any(|it| it.code == ProblemCode::ReloadFailed)
 }

@@ -10,6 +10,7 @@ use phalanx_trust::{CertificateInfo, read_certificates};
 use serde_json::Value;
 
 use super::http_api::certificate;
+use crate::api::revocation::key_hash;
 use crate::cli::fixture::{
     BrokerFixture, BrokerProcess, BrokerSecurity, TIMEOUT, alive, request, wait_for_view,
 };
@@ -47,6 +48,10 @@ impl TlsAdminBroker {
             (
                 "ZEEBE_BROKER_NETWORK_SECURITY_REVOKEDCERTIFICATESPATH",
                 text(&revoked),
+            ),
+            (
+                "ZEEBE_BROKER_NETWORK_SECURITY_RELOADINTERVAL",
+                "500ms".to_owned(),
             ),
             ("MANAGEMENT_SERVER_TOKEN", TOKEN.to_owned()),
             ("MANAGEMENT_SERVER_SSL_CERTIFICATE", text(&chain)),
@@ -160,6 +165,58 @@ fn revoked_scraper_loses_its_open_connection() {
     let key = CertificateInfo::of(&certificates[0]).unwrap().key_sha256;
     fs::write(directory.join("revoked"), key.to_string()).unwrap();
     wait_for_status("000");
+}
+
+/// The node has no list to share, so the port follows the file by the same rule.
+#[test]
+fn scraper_stays_revoked_without_cluster_tls() {
+    if !require("curl") {
+        return;
+    }
+    let fixture = BrokerFixture::new(1);
+    let (ca, chain, key) = certificate(fixture.directory(), "management");
+    let (scrapers, client, client_key) = certificate(fixture.directory(), "client");
+    let revoked = fixture.directory().join("revoked");
+    fs::write(&revoked, "").unwrap();
+    let text = |path: &Path| path.display().to_string();
+    let mut variables = fixture.variables(0, &BrokerSecurity::Plain, &[]);
+    variables.extend([
+        ("ZEEBE_BROKER_NETWORK_SECURITY_ENABLED", "false".to_owned()),
+        (
+            "ZEEBE_BROKER_NETWORK_SECURITY_REVOKEDCERTIFICATESPATH",
+            text(&revoked),
+        ),
+        ("MANAGEMENT_SERVER_SSL_CERTIFICATE", text(&chain)),
+        ("MANAGEMENT_SERVER_SSL_CERTIFICATEPRIVATEKEY", text(&key)),
+        ("MANAGEMENT_SERVER_SSL_TRUSTCERTIFICATE", text(&scrapers)),
+    ]);
+    let entry = key_hash(&fs::read_to_string(&client).unwrap());
+    let server = TlsAdminBroker {
+        broker: fixture.start_with_env(0, &variables),
+        fixture,
+        ca,
+        scraper: (client, client_key),
+    };
+    let scrape = || server.status("/metrics", Client::WithCertificate);
+    let wait_for_status = |expected: &str| {
+        wait_until(&format!("the scraper gets {expected}"), TIMEOUT, || {
+            let status = scrape();
+            (status == expected).then_some(()).ok_or(status)
+        });
+    };
+    wait_for_status("200");
+
+    // The port's own key no longer matches, as happens halfway through a renewal.
+    fs::copy(&server.scraper.1, &key).unwrap();
+    fs::write(&revoked, &entry).unwrap();
+    wait_for_status("000");
+
+    fs::write(&revoked, "").unwrap();
+    server.broker.process.wait_for_stderr("no longer listed");
+    assert_eq!(scrape(), "000");
+
+    fs::write(&revoked, format!("# {entry}")).unwrap();
+    wait_for_status("200");
 }
 
 #[test]

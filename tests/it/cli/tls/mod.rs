@@ -12,3 +12,4 @@ mod revocation;
 mod rolling_migration;
 mod secrets;
 mod system_roots;
+mod truncated_files;

@@ -121,7 +121,7 @@ fn revoked_certificate_stays_refused_after_restart() {
     drop(open);
     brokers[0]
         .process
-        .wait_for_stderr("failed to reload certificates");
+        .wait_for_stderr("failed to reload the revocation list");
     until_refused(&brokers);
     let (head, _) = request(fixture.admin_port(0), "POST", "/certificates/reload").unwrap();
     assert!(head.starts_with("HTTP/1.0 409"), "{head}");
