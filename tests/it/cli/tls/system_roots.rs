@@ -11,13 +11,6 @@ use crate::tls::openssl_recipes::NodeCertFiles;
 fn reloaded_chain_never_enables_system_roots() {
     let fixture = BrokerFixture::new(2);
     let write = |name: &str, text: &str| fs::write(fixture.directory().join(name), text).unwrap();
-    let configure = |system_roots: &str| {
-        let settings = format!(
-            "zeebe.broker.network.security:\n  systemRoots: {system_roots}\n  \
-             peerIdentity.dns: node-{{memberId}}\n"
-        );
-        write("broker.yaml", &settings);
-    };
     let start = |id| {
         let security = BrokerSecurity::Tls(NodeCertFiles {
             chain: format!("{id}.pem").into(),
@@ -40,7 +33,8 @@ fn reloaded_chain_never_enables_system_roots() {
     write("0.key", &own.key);
     write("1.pem", &(outsider.chain + &company.pem()));
     write("1.key", &outsider.key);
-    configure("auto");
+    let rule = "zeebe.broker.network.security.peerIdentity.dns: node-{memberId}";
+    write("broker.yaml", rule);
     let broker = start(0);
     wait_for_view(&[&broker], &alive([0]));
 
@@ -50,17 +44,20 @@ fn reloaded_chain_never_enables_system_roots() {
     broker.wait_for_refusals("UnknownIssuer", 1);
     drop(refused);
 
-    // The operator can still enable the roots, and `auto` keeps them once they are trusted.
-    for system_roots in ["true", "auto"] {
-        configure(system_roots);
-        reload(&["--no-overlap"]);
-    }
+    // After a restart with a certificate from a system CA, `auto` trusts the roots.
+    drop(broker);
+    let vouched = public.issue("node-0");
+    write("0.pem", &vouched.leaf);
+    write("0.key", &vouched.key);
+    let broker = start(0);
+    wait_for_view(&[&broker], &alive([0]));
+    reload(&["--no-overlap"]);
     let admitted = start(1);
     wait_for_view(&[&broker, &admitted], &alive(0..2));
 
-    // Restoring our root disables the system roots, although the overlap still trusts them.
+    // Listing a root disables the system roots, although the overlap still trusts them.
     // Omitting it again must not enable them.
-    for chain in [&own.chain, &own.leaf] {
+    for chain in [&(vouched.leaf.clone() + &company.pem()), &vouched.leaf] {
         write("0.pem", chain);
         reload(&[]);
     }
