@@ -15,7 +15,7 @@
 //! outdated file merely lacks the line, so it can't readmit anyone.
 
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
+use std::path::{self, Path, PathBuf};
 
 use super::error::VerifyError;
 use crate::load::error::{CertLoadError, CertLoadErrorKind, CertSource};
@@ -88,7 +88,7 @@ impl RevocationList {
         };
         Err(CertLoadError {
             cert_source: CertSource::RevokedCertificates,
-            file: self.file.clone(),
+            file: self.file().and_then(|file| path::absolute(file).ok()),
             kind: CertLoadErrorKind::MissingRevocations {
                 count: missing.len(),
                 first,
