@@ -121,7 +121,8 @@ pub(crate) const EXIT_CODES: [(u8, &str); 6] = [
     ),
     (
         4,
-        "the join was refused; see standard error for the code and remedy",
+        "most contact points permanently refused a node that had never been ready or met a \
+         member, or a later process took over its id",
     ),
     (130, "interrupted by SIGINT while leaving"),
 ];

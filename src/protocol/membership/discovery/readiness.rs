@@ -14,7 +14,7 @@ pub(super) enum Readiness {
     /// The search is over, but the node still needs more members or a usable address.
     Waiting,
     Ready,
-    /// The node was ready, but is now alone and refused by every contact point that responds.
+    /// The node was ready, but is now alone and refused by a contact point.
     Refused,
     /// The node was ready, but its address may no longer be reachable.
     AddressUnverified,
@@ -30,7 +30,7 @@ impl Readiness {
         };
     }
 
-    /// Records that the node is alone and was refused by every contact point that responded.
+    /// Records that the node is alone and was refused by a contact point.
     pub(super) const fn refuse(&mut self) {
         *self = if self.has_been_ready() {
             Self::Refused

@@ -1,6 +1,6 @@
 //! Tests that TLS is all or nothing.
 //!
-//! A node whose TLS setting differs from the cluster's must exit with code 4, and both sides must
+//! A new node whose TLS setting differs from the cluster's must exit with code 4, and both sides must
 //! report `SecurityMismatch`.
 
 use std::process::Command;
@@ -28,7 +28,7 @@ fn tls_mode_mismatch_exits_with_4() {
         let all: Vec<&BrokerProcess> = cluster.iter().collect();
         wait_for_view(&all, &alive(0..2));
 
-        let mut outsider = fixture.start_with(2, outside, &[0, 1]);
+        let mut outsider = fixture.start(2, outside);
         expect_refused(&mut outsider);
         let log = outsider.process.stderr();
         assert!(log.contains(mismatch(outsider_has_tls)), "{log}");
@@ -107,7 +107,8 @@ fn handshake_timeout_is_not_logged_as_refusal() {
     assert!(!log.contains("refused"), "{log}");
 }
 
-/// A node that keeps retrying never prints a final error, so it logs the remedy once instead.
+/// A node that keeps retrying never prints a final error, so it logs the remedy, but not on every
+/// attempt.
 #[test]
 fn retrying_joiner_logs_remedy_once() {
     let fixture = BrokerFixture::new(2);
