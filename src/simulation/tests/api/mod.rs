@@ -5,5 +5,6 @@ mod diagnosis;
 mod fanout;
 mod following_members;
 mod leave;
+mod refused_joins;
 mod shard_leases;
 mod upgrade;
