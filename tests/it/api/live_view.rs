@@ -23,6 +23,7 @@ node_tests!(Simulated, [plaintext]:
     waiting_for_metadata_propagation_first_awaits_join,
     waiting_for_metadata_propagation_fails_outside_cluster,
 );
+node_tests!(Simulated, [plaintext, tls]: own_stop_takes_no_other_member_down);
 node_tests!(SimulatedOrThreads, [plaintext]:
     draining_member_is_excluded_even_by_concurrent_joiners,
 );
@@ -97,7 +98,8 @@ async fn view_receiver_wakes_on_change_and_stop(fixture: NodeFixture) {
     );
     assert_eq!(nodes[0].wait_until(|_| true).await, Err(NodeStopped(ended)));
     views.changed().await.unwrap();
-    assert!(views.borrow_and_update().is_empty() && nodes[0].live().is_empty());
+    assert_eq!(views.borrow_and_update(), nodes[0].live());
+    assert!(!sees_live(&nodes[0], &nodes[0]));
     let nothing_follows = views.changed().await;
     assert_eq!(nothing_follows, Err(NodeStopped(StopReason::Aborted)));
 }
@@ -130,6 +132,47 @@ async fn member_changes_alternate_between_up_and_down(fixture: NodeFixture) {
     expect(&["down 2"]).await;
     nodes[0].leave(TEST_TIMEOUT).await;
     expect(&["down 1", "end", "end"]).await;
+}
+
+async fn own_stop_takes_no_other_member_down(fixture: NodeFixture) {
+    let mut nodes = fixture.cluster(1..=4).await;
+    for is_graceful in [true, false] {
+        let node = nodes.pop().unwrap();
+        let (mut changes, mut events) = (node.member_changes(), node.events());
+        let read_changes = async {
+            let mut down = Vec::new();
+            while let Some(change) = changes.next().await {
+                if let MemberChange::Down(member) = change {
+                    down.push(member.id().clone());
+                }
+            }
+            down
+        };
+        let stop = async {
+            if is_graceful {
+                node.leave(TEST_TIMEOUT).await
+            } else {
+                node.abort().await
+            }
+        };
+        let (down, _) = tokio::join!(biased; read_changes, stop);
+        assert_eq!(down, [node.id().clone()]);
+
+        for view in [node.live(), node.watch().borrow()] {
+            let ids = view.iter().map(|member| member.id());
+            assert!(ids.eq(nodes.iter().map(Node::id)), "{view:?}");
+        }
+        for peer in &nodes {
+            assert!(node.member(peer.id()).unwrap().state().is_live());
+        }
+        while let Some(item) = events.next().await {
+            if let StreamItem::Event(Event::MemberDied { member, .. } | Event::MemberLeft(member)) =
+                item
+            {
+                assert!(nodes.iter().all(|peer| peer.id() != member.id()));
+            }
+        }
+    }
 }
 
 /// Starts a second node with an id that's already in use, so that it gets refused.
