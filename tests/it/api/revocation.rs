@@ -20,7 +20,9 @@ use tempfile::TempDir;
 use tokio::sync::oneshot;
 use tokio::time::sleep;
 
-use crate::support::with_timeout;
+use crate::support::{NodeFixture, node_tests, with_timeout};
+
+node_tests!(Simulated, [tls]: revoked_member_does_not_block_readiness);
 
 /// Certificate lifetimes.
 const SHORT: Duration = Duration::from_secs(20);
@@ -30,6 +32,20 @@ const LONG: Duration = Duration::from_secs(86_400);
 const FILE_POLLS: Duration = Duration::from_secs(30);
 
 type TestResult<T = ()> = Result<T, Box<dyn Error + Send + Sync>>;
+
+async fn revoked_member_does_not_block_readiness(fixture: NodeFixture) {
+    let nodes = fixture.cluster(1..=3).await;
+    let [chain, _] = fixture.files("2");
+    let list = chain.with_file_name("revoked");
+    fs::write(&list, key_hash(&fs::read_to_string(chain).unwrap())).unwrap();
+    fixture.issue("4");
+    let builder = fixture.builder("4").contact_point(nodes[0].addr());
+    let builder = builder.configure(|config| config.tls.revoked_certificates = Some(list));
+    let four = builder.start().await.unwrap();
+    with_timeout(four.ready()).await.unwrap();
+    let live = four.live();
+    assert!(live.iter().map(|it| it.id().as_str()).eq(["1", "3", "4"]));
+}
 
 #[test]
 fn revoked_members_datagrams_stay_rejected_across_reloads() {

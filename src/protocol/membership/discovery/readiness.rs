@@ -11,7 +11,7 @@
 pub(super) enum Readiness {
     /// The node doesn't know yet whether any other members are reachable.
     Searching,
-    /// The search is over, but the node still needs more members or a usable address.
+    /// The search is over, but the node still needs more of its view or a usable address.
     Waiting,
     Ready,
     /// The node was ready, but is now alone and refused by a contact point.
@@ -21,7 +21,7 @@ pub(super) enum Readiness {
 }
 
 impl Readiness {
-    /// Records that the node has found a member or that no contact point is responding.
+    /// Records that the node has joined, or has nothing more to learn from its contact points.
     pub(super) const fn end_search(&mut self) {
         *self = match *self {
             Self::Searching => Self::Waiting,

@@ -5,6 +5,7 @@ mod diagnosis;
 mod fanout;
 mod following_members;
 mod leave;
+mod readiness;
 mod refused_joins;
 mod shard_leases;
 mod upgrade;
