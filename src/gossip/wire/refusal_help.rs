@@ -86,8 +86,7 @@ const fn row(code: RefusalCode) -> (&'static str, &'static str, Option<&'static 
         ),
         RefusalCode::SecurityMismatch => (
             "only one side has TLS enabled",
-            "set security.enabled to the same value on every node, using \
-             ZEEBE_BROKER_NETWORK_SECURITY_ENABLED or ZEEBE_GATEWAY_CLUSTER_SECURITY_ENABLED",
+            "enable TLS (security.enabled) on every node or on none",
             CONFIG,
         ),
         RefusalCode::ProtocolMismatch => (
@@ -287,14 +286,12 @@ const fn row(code: RefusalCode) -> (&'static str, &'static str, Option<&'static 
         ),
         RefusalCode::TokenMismatch => (
             "the nodes have different join tokens",
-            "set the same cluster.token or cluster.tokenFile on every node, e.g. via \
-             ZEEBE_BROKER_CLUSTER_TOKENFILE or ZEEBE_GATEWAY_CLUSTER_TOKENFILE",
+            "set the same cluster.token or cluster.tokenFile on every node",
             None,
         ),
         RefusalCode::TokenRequired => (
             "only one side has a join token",
-            "set the same cluster.token or cluster.tokenFile on all nodes or none, e.g. via \
-             ZEEBE_BROKER_CLUSTER_TOKENFILE or ZEEBE_GATEWAY_CLUSTER_TOKENFILE",
+            "set the same cluster.token or cluster.tokenFile on all nodes or none",
             None,
         ),
         RefusalCode::IdNotFreeYet => (

@@ -4,6 +4,7 @@
 use std::fs;
 
 use phalanx::members::Role;
+use phalanx::simulation::for_each_seed;
 use phalanx::{NodeBuilder, config};
 use phalanx_test_support::{assert_child_passes, child_test};
 
@@ -58,4 +59,31 @@ fn load_reads_process_environment() {
         return;
     }
     assert_child_passes(child_test(&[]).env(NAME, "in-variable"));
+}
+
+/// `Node::builder` never reads the environment, so setting a variable wouldn't help.
+#[test]
+fn builder_advice_names_no_variable() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let subscriber = tracing_subscriber::fmt()
+        .with_writer(file.reopen().unwrap())
+        .finish();
+    let _default = tracing::subscriber::set_default(subscriber);
+    for_each_seed([1], async |network| {
+        let _one = network.node(1).start().await?;
+        let plaintext = network
+            .node(2)
+            .configure(|config| config.credentials = None);
+        let with_token = network.node(3).token("6f1c9a4be07d3582c4a1f9e6b83d507a");
+        for (builder, remedy) in [(plaintext, "enable TLS"), (with_token, "token")] {
+            let builder = builder.configure(|config| config.contact_points.truncate(1));
+            let error = builder.start().await?.ready().await.unwrap_err();
+            let text = format!("{error:?}");
+            assert!(text.contains(remedy) && !text.contains("ZEEBE_"), "{text}");
+        }
+        Ok(())
+    });
+    let log = fs::read_to_string(file.path()).unwrap();
+    assert!(log.contains("explicit_plaintext(true)"), "{log}");
+    assert!(!log.contains("ZEEBE_"), "{log}");
 }

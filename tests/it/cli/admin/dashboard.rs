@@ -104,7 +104,7 @@ fn assert_refusal_is_shown(page: &BrowserPage, fixture: &BrokerFixture) {
         card,
         "TLS is enabled on this node but disabled on the peer.",
     );
-    page.wait_for(card, "Set security.enabled to the same value");
+    page.wait_for(card, "on every node or on none");
     page.wait_for(
         "#timeline li[data-kind='Refused']",
         "was refused: SecurityMismatch",
