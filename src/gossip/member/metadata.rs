@@ -47,7 +47,8 @@ phalanx_common::debug_as_text! { MetadataError; }
 
 /// A small key-value map that a member publishes about itself.
 ///
-/// The `Debug` output shows each value's length instead of its contents.
+/// To keep values out of logs, the `Debug` output only shows their lengths, as in
+/// `{"zone": <4 bytes>}`.
 #[doc(alias = "tags")]
 #[doc(alias = "labels")]
 #[derive(Clone, Default, PartialEq, Eq)]
@@ -167,9 +168,11 @@ impl Serialize for Metadata {
 
 impl fmt::Debug for Metadata {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_map()
-            .entries(self.iter().map(|(key, value)| (key, value.len())))
-            .finish()
+        let mut map = f.debug_map();
+        for (key, value) in self.iter() {
+            map.entry(&key, &format_args!("<{} bytes>", value.len()));
+        }
+        map.finish()
     }
 }
 
@@ -219,6 +222,6 @@ mod tests {
     fn metadata_debug_hides_values() {
         let mut metadata = Metadata::default();
         metadata.insert("key", "secret").unwrap();
-        assert_eq!(format!("{metadata:?}"), r#"{"key": 6}"#);
+        assert_eq!(format!("{metadata:?}"), r#"{"key": <6 bytes>}"#);
     }
 }
