@@ -25,7 +25,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     while let Some(change) = changes.next().await {
         match change {
             MemberChange::Up(member) => println!("{} is live", member.id()),
-            MemberChange::Updated(member) => println!("{} has new metadata", member.id()),
+            MemberChange::Updated { current, .. } => println!("{} has new metadata", current.id()),
             MemberChange::Down(member) => println!("{} is gone", member.id()),
         }
     }

@@ -31,15 +31,15 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let mut interrupt = std::pin::pin!(tokio::signal::ctrl_c());
     loop {
         tokio::select! {
-                    biased;
-                    interrupted = &mut interrupt => break interrupted?,
-                    Some(change) = members.next() => match change {
-                        MemberChange::Up(member) => println!("up {} {:?}", member.id(), member.get("role")),
-                        MemberChange::Updated(_) => {}
-        MemberChange::Down(member) => println!("down {}", member.id()),
-                    },
-                    Ok(()) = quorum.changed() => println!("quorum {:?}", quorum.borrow_and_update()),
-                }
+            biased;
+            interrupted = &mut interrupt => break interrupted?,
+            Some(change) = members.next() => match change {
+                MemberChange::Up(member) => println!("up {} {:?}", member.id(), member.get("role")),
+                MemberChange::Updated { .. } => {}
+                MemberChange::Down(member) => println!("down {}", member.id()),
+            },
+            Ok(()) = quorum.changed() => println!("quorum {:?}", quorum.borrow_and_update()),
+        }
     }
     println!("{:?}", node.leave(Duration::from_secs(30)).await);
     Ok(())

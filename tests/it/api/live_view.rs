@@ -59,7 +59,7 @@ async fn live_view_reflects_each_event(fixture: NodeFixture) {
                     is_live,
                     "the member should be live once its metadata arrives"
                 );
-                let role = nodes[0].live().with("role", "api").count();
+                let role = nodes[0].live().with("role", "api").len();
                 assert_eq!(role, 1);
                 three.leave(TEST_TIMEOUT).await;
             }
@@ -80,7 +80,7 @@ async fn view_receiver_wakes_on_change_and_stop(fixture: NodeFixture) {
     // same.
     nodes[1].set_metadata("role", "api").await.unwrap();
     nodes[0]
-        .wait_until(|view| view.with("role", "api").count() == 1)
+        .wait_until(|view| view.with("role", "api").len() == 1)
         .await
         .unwrap();
     views.changed().await.unwrap();
@@ -111,7 +111,7 @@ async fn member_changes_alternate_between_up_and_down(fixture: NodeFixture) {
         for expected in expected {
             let change = match changes.next().await {
                 Some(MemberChange::Up(member)) => format!("up {}", member.id()),
-                Some(MemberChange::Updated(member)) => format!("updated {}", member.id()),
+                Some(MemberChange::Updated { current, .. }) => format!("updated {}", current.id()),
                 Some(MemberChange::Down(member)) => format!("down {}", member.id()),
                 None => "end".to_owned(),
             };
@@ -294,7 +294,7 @@ async fn all_members_have_metadata_once_propagation_wait_returns(fixture: NodeFi
         for node in &nodes {
             let metadata = node.metadata(nodes[1].id()).unwrap();
             assert_eq!(metadata.version, version);
-            assert_eq!(node.live().with("value", &value.to_string()).count(), 1);
+            assert_eq!(node.live().with("value", &value.to_string()).len(), 1);
         }
     }
     let never = nodes[1]
@@ -361,7 +361,7 @@ async fn live_view_never_goes_backwards(mut fixture: NodeFixture) {
             let set = nodes[1].set_metadata("value", value.to_string()).await;
             let version = set.unwrap();
             let own = nodes[1].live();
-            assert_eq!(own.with("value", &value.to_string()).count(), 1);
+            assert_eq!(own.with("value", &value.to_string()).len(), 1);
             nodes[1]
                 .wait_metadata_propagated(version, TEST_TIMEOUT)
                 .await

@@ -41,7 +41,7 @@ async fn membership_only_build_works_beside_full_nodes() {
     let id = MemberId::new("lean").unwrap();
 
     until(|| output(&lean).contains("up voter Some(\"store\")")).await;
-    until(|| contact.live().with("role", "observer").count() == 1).await;
+    until(|| contact.live().with("role", "observer").len() == 1).await;
     until(|| output(&lean).contains("quorum Majority")).await;
 
     let mut events = contact.events();
