@@ -90,7 +90,7 @@ pub fn node(id: impl ToString) -> NodeBuilder {
     Node::builder()
         .member_id(&id)
         .bind("127.0.0.1:0")
-        .membership(SwimConfig::local())
+        .configure(|config| config.membership = SwimConfig::local())
         .credentials(credentials.expect("the member id must be valid in a certificate"))
 }
 
@@ -135,6 +135,7 @@ mod tests {
 
     use super::*;
     use crate::{Event, EventStream, HandlerError, Request, StreamItem};
+    use phalanx_node::AdminHandle;
 
     #[tokio::test]
     async fn new_cluster_members_exchange_messages() {
@@ -148,7 +149,12 @@ mod tests {
             })
             .collect();
         for from in &nodes {
-            assert!(from.connections().iter().all(|it| it.session.is_some()));
+            assert!(
+                AdminHandle::new(from)
+                    .connections()
+                    .iter()
+                    .all(|it| it.session.is_some())
+            );
             for to in ["1", "2", "3"] {
                 let to = MemberId::new(to).unwrap();
                 let reply = from.messenger().request(&to, "echo", "hello").await;

@@ -36,6 +36,7 @@ pub struct Refusal {
 
 impl Refusal {
     /// Creates this node's refusal of `peer`.
+    #[doc(hidden)]
     #[must_use]
     pub const fn by_us(peer: SocketAddr, code: RefusalCode) -> Self {
         Self {
@@ -51,6 +52,7 @@ impl Refusal {
     }
 
     /// Creates a refusal that this node received from `peer`.
+    #[doc(hidden)]
     #[must_use]
     pub fn by_peer(peer: SocketAddr, code: RefusalCode) -> Self {
         Self {

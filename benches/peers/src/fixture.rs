@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use phalanx::{Credentials, MessagingConfig, Node};
 use phalanx_gossip::member::{MemberId, MemberState};
+use phalanx_node::AdminHandle;
 use phalanx_node::transport::Transport;
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
 use rustls::crypto::CryptoProvider;
@@ -92,13 +93,13 @@ impl BenchFixture {
             let mut builder = Node::builder()
                 .member_id(&id)
                 .bind("127.0.0.1:0")
-                .messaging(messaging);
+                .configure(|config| config.messaging = messaging);
             if mode != TransportMode::Plain {
                 let IssuedCert { chain, key } = self.issue(NODE_NAME)?;
                 builder = builder.credentials(Credentials::pem(chain, key));
             }
             if mode == TransportMode::Quic {
-                builder = builder.transport(Transport::Quic);
+                builder = builder.configure(|config| config.transport = Transport::Quic);
             }
             if let Some(contact) = nodes.first() {
                 builder = builder.contact_point(contact.addr());
@@ -174,7 +175,7 @@ pub fn id(number: usize) -> MemberId {
 ///
 /// Returns an error naming the transport if it isn't the expected one.
 pub fn check_transport(node: &Node, mode: TransportMode) -> Result<(), BoxError> {
-    let connections = node.connections();
+    let connections = AdminHandle::new(node).connections();
     let connection = connections
         .iter()
         .find(|it| it.has_messages)

@@ -122,13 +122,16 @@ async fn serve(options: &CliOptions<'_>) -> Result<(), BoxError> {
     let mut node = Node::builder()
         .member_id(id)
         .bind(options["--bind"])
-        .transport(transport)
+        .configure(|config| config.transport = transport)
         .credentials(Credentials::files(options["--chain"], options["--key"]));
     for contact in options["--contacts"].split_terminator(',') {
         node = node.contact_point(contact);
     }
     let node = node.start().await?;
     node.ready().await?;
+    if node.live().len() == 1 && !options["--contacts"].is_empty() {
+        eprintln!("found no other member at {} yet", options["--contacts"]);
+    }
 
     let data = Path::new(options["--data"]);
     std::fs::create_dir_all(data)?;
@@ -167,8 +170,12 @@ async fn serve(options: &CliOptions<'_>) -> Result<(), BoxError> {
     // the voters.
     let stop_reason = node.leave(Duration::from_secs(5)).await;
     raft.shutdown().await?;
-    let fallbacks = node.quic_fallbacks();
-    eprintln!("{stop_reason}; {transport} was given up for TCP {fallbacks} times");
+    eprintln!("{stop_reason}");
+    // A blocked QUIC port only slows the store down, so it could otherwise go unnoticed.
+    let metrics = node.metrics_text();
+    for line in metrics.lines().filter(|it| it.starts_with("phalanx_quic_")) {
+        eprintln!("{line}");
+    }
     Ok(())
 }
 

@@ -60,7 +60,7 @@ pub(super) async fn topology(State(context): State<Arc<AdminState>>) -> Json<Top
     let node = &context.node;
     let admin = AdminHandle::new(node);
     let mut connections: BTreeMap<MemberId, Vec<ConnectionView>> = BTreeMap::new();
-    for connection in node.connections() {
+    for connection in AdminHandle::new(node).connections() {
         let to = connections.entry(connection.member.clone()).or_default();
         to.push(connection.into());
     }
@@ -90,7 +90,7 @@ pub(super) async fn topology(State(context): State<Arc<AdminState>>) -> Json<Top
 pub(super) async fn connections(
     State(context): State<Arc<AdminState>>,
 ) -> Json<Vec<ConnectionView>> {
-    let connections = context.node.connections();
+    let connections = AdminHandle::new(&context.node).connections();
     Json(connections.into_iter().map(ConnectionView::from).collect())
 }
 

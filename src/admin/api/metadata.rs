@@ -49,7 +49,8 @@ pub(super) async fn remove(
         let text = format!("metadata key {key:?} is not set on this node");
         return Err(ApiError::new(StatusCode::NOT_FOUND, text));
     }
-    local_metadata(&context, context.node.remove_metadata(&key).await)
+    let removed = context.node.update_metadata([(key, None::<&[u8]>)]).await;
+    local_metadata(&context, removed)
 }
 
 /// Responds to a change with the node's updated metadata, or with the error.

@@ -9,7 +9,7 @@ use sd_notify::NotifyState;
 use tokio::task::{JoinHandle, spawn_blocking};
 use tokio::time::{sleep, timeout};
 
-use phalanx_node::Node;
+use phalanx_node::{AdminHandle, Node};
 
 /// Limits the wait for a notification, so that a stalled systemd can't delay the leave.
 const NOTIFY_TIMEOUT: Duration = Duration::from_secs(1);
@@ -28,7 +28,7 @@ pub(crate) async fn watch(node: Node) {
         return;
     };
     // If the event loop hangs, so does this check, and systemd restarts the node.
-    while node.health_check().await {
+    while AdminHandle::new(&node).health_check().await {
         let _ = notify(NotifyState::Watchdog).await;
         sleep(interval).await;
     }

@@ -19,9 +19,11 @@ pub struct Generation(u64);
 
 impl Generation {
     /// The maximum generation, 2^53, which any JSON parser can represent exactly.
+    #[doc(hidden)]
     pub const MAX: Self = Self(1 << 53);
 
     /// Creates a generation, clamping `value` to [`Generation::MAX`].
+    #[doc(hidden)]
     #[must_use]
     pub const fn new(value: u64) -> Self {
         if value > Self::MAX.0 {

@@ -97,6 +97,7 @@ impl Metadata {
     /// # Errors
     ///
     /// Returns [`MetadataError`] and leaves the map unchanged if the result would exceed a limit.
+    #[doc(hidden)]
     pub fn update<K: AsRef<str>, V: Into<Vec<u8>>>(
         &mut self,
         changes: impl IntoIterator<Item = (K, Option<V>)>,

@@ -53,7 +53,7 @@ mod tests {
         let operator = NodeBuilder::new()
             .member_id("1")
             .token("the operator's token")
-            .udp(false)
+            .configure(|config| config.udp = false)
             .configure(|config| {
                 config.tls.client_auth = ClientAuth::Required;
                 config.tls.peer_identity.hostname_verification = HostnameVerification::Require;
@@ -67,7 +67,10 @@ mod tests {
     #[test]
     fn replaced_restrictions_are_named() {
         assert_eq!(overridden_by(|it| it.token("another")), ["token"]);
-        assert_eq!(overridden_by(|it| it.udp(true)), ["udpEnabled"]);
+        assert_eq!(
+            overridden_by(|it| it.configure(|config| config.udp = true)),
+            ["udpEnabled"]
+        );
         assert_eq!(
             overridden_by(|it| it.configure(|config| config.tls = TlsConfig::default())),
             ["clientAuth", "peerIdentity or hostnameVerification"]
@@ -77,6 +80,9 @@ mod tests {
     #[test]
     fn credentials_and_added_restrictions_override_nothing() {
         assert!(overridden_by(|it| it.credentials(Credentials::pem("chain", "key"))).is_empty());
-        assert!(overridden_by(|it| it.cluster_id("shop")).is_empty());
+        assert!(
+            overridden_by(|it| it.configure(|config| config.cluster_id = Some("shop".to_owned())))
+                .is_empty()
+        );
     }
 }

@@ -87,7 +87,7 @@ impl ByzantineCluster {
     /// them was ever removed from another's view.
     async fn assert_unharmed(mut self) {
         for node in self.honest() {
-            assert!(node.health_check().await);
+            assert!(AdminHandle::new(node).health_check().await);
             node.set_metadata("attack", "over").await.unwrap();
         }
         let is_known_to_all = |owner: &Node| {

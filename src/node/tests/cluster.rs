@@ -24,7 +24,7 @@ pub(super) const TEST_TIMEOUT: Duration = Duration::from_secs(60);
 /// machine doesn't trigger failure detection.
 pub(super) fn builder(id: impl ToString) -> NodeBuilder {
     let builder = Node::builder().member_id(id).bind("127.0.0.1:0");
-    builder.membership(patient_membership())
+    builder.configure(|config| config.membership = patient_membership())
 }
 
 fn patient_membership() -> SwimConfig {
@@ -108,7 +108,7 @@ impl ProxiedCluster {
             .bind(proxy.node_addr.to_string())
             .advertise(proxy.addr.to_string())
             .contact_point(self.proxies[0].addr)
-            .udp(self.udp);
+            .configure(|config| config.udp = self.udp);
         builder.start().await.unwrap()
     }
 

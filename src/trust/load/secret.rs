@@ -12,6 +12,7 @@ pub struct Secret(Zeroizing<String>);
 
 impl Secret {
     /// Returns the secret value.
+    #[doc(hidden)]
     #[must_use]
     pub fn expose(&self) -> &str {
         &self.0

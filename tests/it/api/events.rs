@@ -20,7 +20,11 @@ fn log_rate_limit_drops_no_member_events() {
         .finish();
     let _default = tracing::subscriber::set_default(subscriber);
     for_each_seed([1], async |network| {
-        let node = |id| network.node(id).membership(SwimConfig::local());
+        let node = |id| {
+            network
+                .node(id)
+                .configure(|config| config.membership = SwimConfig::local())
+        };
         let one = node("1").start().await?;
         let _two = network.spawn("2", node("2").start()).await??;
         one.wait_until(|live| live.len() == 2).await?;

@@ -345,7 +345,10 @@ impl TwoCaPair {
         patient.failure_timeout = Duration::from_secs(600);
         patient.suspicion_floor = Duration::from_secs(600);
         let member = builder("2", &certificate, "1")?;
-        let member = member.membership(patient).start().await?;
+        let member = member
+            .configure(|config| config.membership = patient)
+            .start()
+            .await?;
         for node in [&node, &member] {
             with_timeout(node.wait_until(|live| live.len() == 2)).await?;
         }

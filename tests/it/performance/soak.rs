@@ -131,10 +131,12 @@ impl SoakCluster {
         let mut options = MessagingConfig::default();
         options.idle_timeout = Duration::from_secs(1);
         let builder = testing::node(number)
-            .messaging(options)
-            .transport(match number {
-                MEMBERS => Transport::Tcp,
-                _ => Transport::Quic,
+            .configure(|config| config.messaging = options)
+            .configure(|config| {
+                config.transport = match number {
+                    MEMBERS => Transport::Tcp,
+                    _ => Transport::Quic,
+                }
             });
         let builder = self
             .members

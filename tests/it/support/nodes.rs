@@ -225,8 +225,8 @@ impl NodeFixture {
             .member_id(name)
             .bind(self.any_port(name))
             .runtime(self.runtime(name))
-            .membership(self.membership.clone())
-            .transport(self.transport);
+            .configure(|config| config.membership = self.membership.clone())
+            .configure(|config| config.transport = self.transport);
         if self.ca.is_some() {
             builder
                 .credentials(self.credentials(name))
@@ -243,7 +243,9 @@ impl NodeFixture {
         options: MessagingConfig,
     ) -> Node {
         self.issue(name);
-        let builder = self.builder(name).messaging(options);
+        let builder = self
+            .builder(name)
+            .configure(|config| config.messaging = options);
         let builder = match contact {
             Some(contact) => builder.contact_point(contact.addr()),
             None => builder,

@@ -75,9 +75,9 @@ async fn kill_leaders(transport: &'static str) {
     cluster.start(3);
     cluster.wait_for_leader("0,1,2,3").await;
     cluster.terminate(3).await;
-    let kept = format!("{transport} was given up for TCP 0 times");
+    let kept = "phalanx_quic_fallbacks_total 0";
     assert!(
-        cluster.logs().contains(&kept),
+        cluster.logs().contains(kept),
         "expected {kept:?} in:\n{}",
         cluster.logs()
     );

@@ -83,7 +83,11 @@ fn slow_handler_delays_no_other_subject() {
             let mut options = MessagingConfig::default();
             options.handlers_max = NonZeroUsize::MIN;
             let one = network.node(1).start().await?;
-            let two = network.node(2).messaging(options).start().await?;
+            let two = network
+                .node(2)
+                .configure(|config| config.messaging = options)
+                .start()
+                .await?;
             one.wait_until(|live| live.len() == 2).await?;
             let count = counter(&two, "quick");
             let never = |_| std::future::pending::<()>();

@@ -15,7 +15,7 @@ use crate::{ProcessState, Testbed, for_each_seed};
 use phalanx_gossip::member::{MemberId, MemberState};
 use phalanx_messages::DeliveryStatus;
 use phalanx_node::transport::Transport;
-use phalanx_node::{IncomingStream, Node, NodeBuilder, Request};
+use phalanx_node::{AdminHandle, IncomingStream, Node, NodeBuilder, Request};
 use phalanx_test_support::seeds;
 
 const MEMBERS: [&str; 3] = ["n1", "n2", "n3"];
@@ -231,7 +231,9 @@ fn requests_avoid_stalled_quic_connection() {
         let program = |id, builder: NodeBuilder| {
             let first = Arc::clone(&first);
             async move {
-                let node = echo_server(builder.transport(Transport::Quic)).await?;
+                let node =
+                    echo_server(builder.configure(|config| config.transport = Transport::Quic))
+                        .await?;
                 if id == "n1" {
                     *first.lock() = Some(node.clone());
                 }
@@ -253,7 +255,7 @@ fn requests_avoid_stalled_quic_connection() {
             );
             sleep(secs(3)).await;
             assert_eq!(
-                node.quic_fallbacks(),
+                AdminHandle::new(&node).stats().quic_fallbacks,
                 1,
                 "the node should have fallen back to TCP by now"
             );
@@ -267,12 +269,12 @@ fn requests_avoid_stalled_quic_connection() {
 fn chaos_crash_restarts_program() {
     let starts = during_fault("crash: n2, for: 3s", async |network, nodes| {
         assert_eq!(network.process_state("n2"), ProcessState::Down);
-        assert!(!nodes[1].health_check().await);
+        assert!(!AdminHandle::new(&nodes[1]).health_check().await);
     });
     assert_eq!(starts, ["n1", "n2", "n3", "n2"]);
     let starts = during_fault("restart: {nodes: n2}", async |network, nodes| {
         assert_eq!(network.process_state("n2"), ProcessState::Up);
-        assert!(!nodes[1].health_check().await);
+        assert!(!AdminHandle::new(&nodes[1]).health_check().await);
     });
     assert_eq!(starts, ["n1", "n2", "n3", "n2"]);
 }
@@ -294,7 +296,10 @@ fn chaos_leave_restarts_program_gracefully() {
 fn chaos_leave_finishes_work_and_announces() {
     for_each_seed([1], async |network| {
         let program = |id, builder: NodeBuilder| async move {
-            let node = builder.udp(false).start().await?;
+            let node = builder
+                .configure(|config| config.udp = false)
+                .start()
+                .await?;
             let slow = async |_: Request| sleep(secs(3)).await;
             let handler = node.messenger().handle("slow", slow);
             node.wait_until(|live| live.len() == 2).await?;

@@ -14,7 +14,7 @@ use super::{Phase, member_id, number, payload, secs};
 use crate::NodeId;
 use phalanx_messages::MessageError;
 use phalanx_node::messaging::connection::ByteStream;
-use phalanx_node::{ConnectionInfo, IncomingStream, Request};
+use phalanx_node::{AdminHandle, ConnectionInfo, IncomingStream, Request};
 
 const MESSAGE: &str = "message";
 const SLOW: &str = "slow";
@@ -149,7 +149,7 @@ impl Member {
     /// Counts `work` only if it definitely used the transport under test, since QUIC can fall back
     /// to TCP.
     fn count_if_over_transport(&self, to: NodeId, work: Work) {
-        let (mut connections, to) = (self.node.connections(), member_id(to));
+        let (mut connections, to) = (AdminHandle::new(&self.node).connections(), member_id(to));
         connections.retain(|connection| connection.has_messages && connection.member == to);
         let is_tested =
             |connection: &ConnectionInfo| connection.transport == self.cluster.setup.transport;

@@ -126,7 +126,7 @@ fn connector(fixture: &NodeFixture) -> TlsConnector {
 fn links(nodes: &[&Node]) -> Vec<(SocketAddr, bool)> {
     let mut all: Vec<_> = nodes
         .iter()
-        .flat_map(|node| node.connections())
+        .flat_map(|node| AdminHandle::new(node).connections())
         .map(|it| (it.peer, it.has_messages))
         .collect();
     all.sort_unstable();

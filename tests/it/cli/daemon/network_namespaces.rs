@@ -475,7 +475,7 @@ async fn request_across_outages() {
     let mut nodes: Vec<Node> = Vec::new();
     for id in 1..=3 {
         let node = testing::node(id)
-            .membership(SwimConfig::lan())
+            .configure(|config| config.membership = SwimConfig::lan())
             .contact_points(nodes.iter().map(Node::addr));
         nodes.push(node.start().await.unwrap());
     }

@@ -147,7 +147,7 @@ async fn capture_of_nodes(
         let mut builder = NodeFixture::plaintext()
             .builder(&number.to_string())
             .bind(addr)
-            .transport(transport)
+            .configure(|config| config.transport = transport)
             .metadata("note", METADATA);
         for contact in &contacts {
             builder = builder.contact_point(contact);
@@ -166,7 +166,7 @@ async fn capture_of_nodes(
     }
     exchange_messages(&nodes).await;
     for node in &nodes {
-        let mut message_connections = node
+        let mut message_connections = AdminHandle::new(node)
             .connections()
             .into_iter()
             .filter(|connection| connection.has_messages);
