@@ -87,11 +87,14 @@ pub(super) struct Life {
     /// When the node's initial settings were read, just before it began to start.
     pub(super) configured_at: Duration,
     pub(super) started_at: Duration,
+    pub(super) readiness: Option<Readiness>,
     /// When the program began to drain or leave.
     pub(super) retired_at: Duration,
     pub(super) leave: Option<Leave>,
     /// The members that the node was connected to when the program called `Node::leave`.
     pub(super) connected_at_leave: BTreeSet<NodeId>,
+    /// The peers that were up during a completed leave, and when each went down, if it did.
+    pub(super) peers_during_leave: BTreeMap<LifeId, Option<Duration>>,
     /// When the node finished announcing its leave.
     pub(super) left_at: Duration,
     /// When the node stopped or was killed.
@@ -123,6 +126,14 @@ pub(super) struct Life {
     pub(super) streams: Vec<(Window, NodeId)>,
     /// When each kind of breach was first seen, or `None` if the node never revoked anyone.
     pub(super) breaches: Option<BTreeMap<Breach, Duration>>,
+}
+
+/// What a node knew when `Node::ready` returned.
+pub(super) struct Readiness {
+    pub(super) at: Duration,
+    /// The members that the node considered alive or suspect.
+    pub(super) known: BTreeSet<NodeId>,
+    pub(super) view: BTreeSet<LifeId>,
 }
 
 /// A call to `Node::leave`.
@@ -180,9 +191,11 @@ impl Life {
             id,
             configured_at,
             started_at,
+            readiness: None,
             retired_at: NEVER,
             leave: None,
             connected_at_leave: BTreeSet::new(),
+            peers_during_leave: BTreeMap::new(),
             left_at: NEVER,
             ended_at: NEVER,
             views: Vec::new(),

@@ -19,7 +19,7 @@ use super::setup::Activity::{
     Request, SlowRequests, Stream,
 };
 use super::setup::Security::{OwnCertificates, Plaintext, SharedCertificates};
-use super::setup::Setup;
+use super::setup::{Bug, Setup};
 use super::{Promise, keeps_promises, run, secs};
 use crate::scenario::FaultMix;
 use crate::{FaultEffect, LinkSet, NodeId, for_each_seed};
@@ -60,6 +60,7 @@ fn base() -> Setup {
         revocation: None,
         has_join_token: false,
         has_two_releases: false,
+        imitated_bug: None,
     }
 }
 
@@ -791,4 +792,37 @@ fn ineffective_revocation_breaks_its_promise() {
         }
         Ok(())
     });
+}
+
+/// n5 leaves and rejoins a cluster, first as it should and then imitating a bug.
+#[test]
+fn imitated_view_bugs_break_their_promises() {
+    for (imitated_bug, broken) in [
+        (None, None),
+        (
+            Some(Bug::EmptyViewAfterStop),
+            Some(Promise::OwnStopRemovesNoPeer),
+        ),
+        (
+            Some(Bug::ReadyAtFirstPeer),
+            Some(Promise::ReadyNodeSeesMembers),
+        ),
+    ] {
+        for_each_seed([1], async |network| {
+            let setup = Setup {
+                members: 5,
+                security: OwnCertificates,
+                with_initial_metadata: vec![NodeId(1), NodeId(3)],
+                imitated_bug,
+                ..base()
+            };
+            let faults = "[{at: 10s, for: 3s, leave: n5}]";
+            let verdicts = run(network, setup, Some(faults)).await?.verdicts;
+            for promise in [Promise::OwnStopRemovesNoPeer, Promise::ReadyNodeSeesMembers] {
+                assert!(verdicts.checked[&promise] >= 4, "{promise:?}");
+            }
+            assert!(verdicts.broken.keys().eq(&broken), "{:?}", verdicts.broken);
+            Ok(())
+        });
+    }
 }

@@ -12,9 +12,7 @@ impl Run<'_> {
     /// either stopped running or been declared dead after a fault.
     pub(super) fn check_removal_causes(&self, observer: &Life, verdicts: &mut Verdicts) {
         let changes = observer.views.iter().zip(observer.views.iter().skip(1));
-        // A node's view becomes empty when it stops.
-        let stopped_at = observer.left_at.min(observer.ended_at);
-        for ((_, previous), (at, view)) in changes.filter(|(_, (at, _))| *at < stopped_at) {
+        for ((_, previous), (at, view)) in changes {
             let removed = previous.difference(view);
             for gone in removed.filter(|gone| gone.member != observer.id.member) {
                 let violation = self.missing_cause(observer, *gone, *at).map(|missing| {
@@ -25,6 +23,20 @@ impl Run<'_> {
                 });
                 verdicts.record(Promise::RemovalHasCause, violation);
             }
+        }
+    }
+
+    /// Checks that each peer that went down while a node was leaving had a cause of its own.
+    pub(super) fn check_own_stop(&self, observer: &Life, verdicts: &mut Verdicts) {
+        for (peer, down_at) in &observer.peers_during_leave {
+            let violation = down_at.and_then(|at| {
+                let missing = self.missing_cause(observer, *peer, at)?;
+                let peer = name(peer.member);
+                Some(format!(
+                    "{observer} stops, and sees {peer} go down at {at:?} without {missing}"
+                ))
+            });
+            verdicts.record(Promise::OwnStopRemovesNoPeer, violation);
         }
     }
 

@@ -64,6 +64,15 @@ pub(super) struct Setup {
     pub(super) has_join_token: bool,
     /// Whether each node randomly runs either the current or the next release when it starts.
     pub(super) has_two_releases: bool,
+    /// Never drawn. Tests set this to show that a check can fail.
+    pub(super) imitated_bug: Option<Bug>,
+}
+
+/// A bug that the members' program can imitate by misreporting what its node said.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Bug {
+    EmptyViewAfterStop,
+    ReadyAtFirstPeer,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -156,6 +165,7 @@ impl Setup {
             revocation: None,
             has_join_token: SimRng::new(seed, "join token").below(3) == 0,
             has_two_releases: rng.below(2) == 0,
+            imitated_bug: None,
         };
         setup.addresses = AddressFaults::draw(seed, members, setup.has_names);
         if let Security::SharedCertificates(groups) = &mut setup.security {
