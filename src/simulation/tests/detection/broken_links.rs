@@ -197,7 +197,7 @@ fn requests_succeed_once_link_to_newcomer_opens() {
             let rules =
                 [(4, 5), (5, 4)].map(|(from, to)| network.add_link_rule(from, to, None, effect));
             let newcomer = start(5).await?;
-            let pairs = [(&member, "5".parse()?), (&newcomer, "4".parse()?)];
+            let pairs = [(&member, "5"), (&newcomer, "4")];
             let opens_at = network.elapsed() + secs(12);
             while network.elapsed() < opens_at {
                 for (node, to) in &pairs {
