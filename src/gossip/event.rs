@@ -135,7 +135,7 @@ events! {
         /// What this node knows about the death. Every node reaches its own verdict.
         cause: DeathCause,
     },
-    /// A member's tombstone expired or was removed by an operator.
+    /// A member's tombstone expired, was removed by an operator or gave way to a trusted member.
     MemberForgotten(MemberId),
     /// A member joined or was first discovered. If it has metadata, it enters the live view only
     /// after `MetadataChanged`.

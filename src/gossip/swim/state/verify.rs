@@ -14,7 +14,8 @@ pub trait RecordVerifier {
     /// Verifies a record that is about to replace `current`, the member table's entry for its id.
     ///
     /// This is the last check, so it is never called for stale records, and another member's record
-    /// is always stored if it passes. `current` is `None` for unknown members and for this node.
+    /// is always stored if it passes. `current` is `None` for unknown members, for this node and for
+    /// an entry that [yields](Member::yields_to) to the record.
     ///
     /// # Errors
     ///
