@@ -6,7 +6,7 @@
 
 use aws_lc_rs::digest::{Context, SHA256, digest};
 
-use crate::member::{MEMBER_ID_LEN_MAX, MemberRecord};
+use crate::member::{ClusterName, MEMBER_ID_LEN_MAX, MemberRecord};
 
 /// Combined length of an encoded generation and incarnation, in bytes.
 const VERSION_LEN: usize = 12;
@@ -32,10 +32,10 @@ pub fn short_hash(bytes: &[u8]) -> u64 {
 
 /// Returns the hash that represents the cluster name in datagram headers.
 #[must_use]
-pub fn cluster_hash(cluster: &str) -> u64 {
+pub fn cluster_hash(cluster: &ClusterName) -> u64 {
     let mut context = Context::new(&SHA256);
     context.update(b"Phalanx cluster v1");
-    context.update(cluster.as_bytes());
+    context.update(&cluster.to_bytes());
     first_eight(context.finish().as_ref())
 }
 
@@ -67,7 +67,7 @@ mod tests {
     fn id_hash_is_sha256_prefix() {
         // printf 0 | sha256sum
         assert_eq!(id_hash("0"), 0x5fec_eb66_ffc8_6f38);
-        assert_ne!(cluster_hash("0"), id_hash("0"));
+        assert_ne!(cluster_hash(&"0".into()), id_hash("0"));
     }
 
     #[test]

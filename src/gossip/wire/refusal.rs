@@ -71,10 +71,8 @@ codes! {
     SecurityMismatch = 1 permanent,
     /// The nodes have no protocol version in common.
     ProtocolMismatch = 2 permanent,
-    /// The nodes have different cluster names.
+    /// The nodes have different cluster names or ids, or only one of them has an id.
     ClusterNameMismatch = 3 permanent,
-    /// The nodes are configured with different cluster ids.
-    ClusterIdMismatch = 4 permanent,
     /// The member id is already in use by a node that is alive at another address or has a
     /// different key.
     MemberIdInUse = 5 permanent,
@@ -199,8 +197,8 @@ mod tests {
 
     #[test]
     fn refusal_codes_map_one_to_one_to_numbers() {
-        for (number, code) in RefusalCode::ALL.iter().enumerate() {
-            assert_eq!(usize::from(code.number()), number, "{code}");
+        assert!(RefusalCode::ALL.is_sorted_by(|a, b| a.number() < b.number()));
+        for code in RefusalCode::ALL {
             assert_eq!(RefusalCode::from_number(code.number()), *code);
         }
         assert_eq!(RefusalCode::from_number(u16::MAX), RefusalCode::Unspecified);

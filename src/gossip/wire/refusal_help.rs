@@ -95,13 +95,8 @@ const fn row(code: RefusalCode) -> (&'static str, &'static str, Option<&'static 
             None,
         ),
         RefusalCode::ClusterNameMismatch => (
-            "the nodes have different cluster names",
-            "check clusterName and the contact points on both nodes",
-            CONFIG,
-        ),
-        RefusalCode::ClusterIdMismatch => (
-            "the nodes have different cluster ids",
-            "check clusterId and the contact points on both nodes",
+            "the nodes have different cluster names or ids",
+            "check the contact points, and set the same clusterName and clusterId on every node",
             CONFIG,
         ),
         RefusalCode::MemberIdInUse => (

@@ -142,7 +142,7 @@ fn forge_records(attacker: &ByzantineNode<'_>, original: &MemberRecord) -> Vec<V
         let mut record = original.clone();
         record.incarnation = Incarnation::new(FORGED_INCARNATION);
         change(&mut record);
-        let statement = record_statement(DEFAULT_CLUSTER, &record_body(&record));
+        let statement = record_statement(&DEFAULT_CLUSTER.into(), &record_body(&record));
         encode_record(&record, &attacker.sign(&statement))
     };
     changes.map(forge).to_vec()

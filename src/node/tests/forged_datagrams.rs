@@ -126,7 +126,7 @@ impl DatagramForger {
     fn encode(&mut self, kind: HeaderKind, to: &MemberId) -> Vec<u8> {
         let sender = self.pick();
         let header = DatagramHeader {
-            cluster: cluster_hash(DEFAULT_CLUSTER),
+            cluster: cluster_hash(&DEFAULT_CLUSTER.into()),
             is_tagged: kind == HeaderKind::Tagged,
             sender: sender.id().as_str(),
             generation: sender.record().generation,

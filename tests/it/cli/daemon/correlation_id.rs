@@ -56,7 +56,7 @@ const CASES: &[RefusalCase] = &[
         member: MemberTlsMode::Plain,
         joiner: JoinerTlsMode::Plain,
         variable: Some(("ZEEBE_BROKER_CLUSTER_CLUSTERID", "another")),
-        code: "ClusterIdMismatch",
+        code: "ClusterNameMismatch",
     },
     RefusalCase {
         member: MemberTlsMode::Plain,

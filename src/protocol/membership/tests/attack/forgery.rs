@@ -411,7 +411,9 @@ impl<'a> Attack<'a> {
             self.cluster.offered.extend(record.identity.zip(identity));
         }
         let signature: &[u8] = match forgery.signature {
-            Signature::Attacker => &key_pair.sign(&record_statement("blue", &record_body(&record))),
+            Signature::Attacker => {
+                &key_pair.sign(&record_statement(&"blue".into(), &record_body(&record)))
+            }
             Signature::Copied => decode_record(self.original.encoded()).unwrap().signature,
             Signature::Missing => &[],
         };
@@ -489,7 +491,7 @@ impl Attack<'_> {
             .or_else(|| cluster.offered.get(&digest))?;
         let proof = cluster.verify(identity.clone()).ok()?;
         let claims = IdentityClaims::decode(&identity.claims).unwrap();
-        let statement = record_statement("blue", record.body);
+        let statement = record_statement(&"blue".into(), record.body);
         let is_signed = (claims.id.as_str(), claims.generation) == (record.id, record.generation)
             && crypto::verify(&claims.gossip_key, &statement, record.signature);
         is_signed.then(|| *proof.peer().key_sha256().as_bytes())
