@@ -233,7 +233,7 @@ const fn row(code: RefusalCode) -> (&'static str, &'static str, Option<&'static 
         ),
         RefusalCode::TooManyRetries => (
             "members keep reporting a newer generation of the joining node",
-            "check the clocks, and that its member id is unique",
+            "check the clocks and that its member id is unique, and revoke any stolen key",
             CLOCK,
         ),
         RefusalCode::Overflow => (
