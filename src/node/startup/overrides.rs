@@ -38,7 +38,6 @@ const RESTRICTIONS: &[(&str, Comparison)] = &[
     ("security.enabled", |a, b| a.require_tls == b.require_tls),
     ("systemRoots", |a, b| a.tls.system_roots == b.tls.system_roots),
     ("token", |a, b| a.token == b.token),
-    ("trustOverlap", |a, b| a.trust_overlap == b.trust_overlap),
     ("trustedCertificatesPath", |a, b| a.tls.trusted_certificates == b.tls.trusted_certificates),
     ("udpEnabled", |a, b| a.udp == b.udp),
 ];

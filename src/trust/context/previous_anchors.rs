@@ -1,17 +1,15 @@
-//! Support for certificate rotation, during which a [`TlsContext`] keeps trusting certificates from
-//! the previous files.
+//! Support for certificate rotation, during which a [`TlsContext`] keeps trusting the certificates
+//! that members were using under the previous files.
 
 use std::sync::{Arc, OnceLock};
 
 use rustls::pki_types::CertificateDer;
 
 use super::{TlsContext, TlsContextInner};
-use crate::store::lint;
 use crate::verify::truststore::{check_v3_ca, is_self_signed};
 use crate::x509::fingerprint::Fingerprint;
-use phalanx_common::Timestamp;
 
-/// A certificate that is still trusted although it has been removed from the files.
+/// A certificate that has been removed from the files, but still vouches for existing members.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PreviousAnchor {
     /// The subject, formatted for display.
@@ -24,15 +22,20 @@ pub struct PreviousAnchor {
 }
 
 impl TlsContext {
-    /// Returns a copy of this context that also trusts everything `previous` trusts.
+    /// Returns a copy of this context in which `previous`'s trust anchors still vouch for the peer
+    /// certificates in `retained`, and for no others.
     ///
-    /// The added certificates are tried last and are subject to the current rules.
+    /// The added anchors are tried last and are subject to the current rules.
     #[must_use]
-    pub fn with_previous(&self, previous: &Self) -> Self {
+    pub fn with_previous(
+        &self,
+        previous: &Self,
+        retained: impl IntoIterator<Item = Fingerprint>,
+    ) -> Self {
         let truststore = self
             .inner
             .truststore
-            .with_previous(&previous.inner.truststore);
+            .with_previous(&previous.inner.truststore, retained);
         Self {
             inner: Arc::new(TlsContextInner {
                 truststore: Arc::new(truststore),
@@ -81,14 +84,6 @@ impl TlsContext {
         self.chain() == other.chain() && anchors(self) == anchors(other)
     }
 
-    /// Returns whether the node trusts the issuer of its own certificate.
-    ///
-    /// If it doesn't, nodes configured the same way will refuse each other.
-    #[must_use]
-    pub fn lists_own_issuer(&self, now: Timestamp) -> bool {
-        lint::lists_issuer(&self.inner.truststore, self.inner.credentials.leaf(), now)
-    }
-
     /// Returns the trusted certificates that were added by [`TlsContext::with_previous`].
     pub fn previous_anchors(&self) -> impl Iterator<Item = PreviousAnchor> {
         self.inner
@@ -129,7 +124,7 @@ mod tests {
     fn previous_anchors_are_trusted_during_rotation() {
         let old = issued("old", "a");
         let new = issued("new", "a");
-        let both = new.with_previous(&old);
+        let both = new.with_previous(&old, [old.leaf_sha256()]);
         assert!(trusts(&both, &old) && trusts(&both, &new));
         assert!(
             !trusts(&new, &old),
@@ -139,8 +134,39 @@ mod tests {
         assert_eq!(previous, ["CN=a", "CN=old"]);
         let is_ca: Vec<_> = both.previous_anchors().map(|one| one.is_ca).collect();
         assert_eq!(is_ca, [false, true]);
-        assert_eq!(both.with_previous(&old).anchor_count(), both.anchor_count());
+        let again = both.with_previous(&old, []);
+        assert_eq!(again.anchor_count(), both.anchor_count());
         assert_eq!(new.previous_anchors().count(), 0);
+    }
+
+    /// The newcomer's certificate even has the member's name and key.
+    #[test]
+    fn removed_ca_vouches_only_for_retained_certificates() {
+        let (ca_key, key) = (TestKey::new(), TestKey::new());
+        let ca = CertBuilder::ca("old", "old").self_signed(&ca_key);
+        let [member, newcomer] = ["270101000000Z", "280101000000Z"].map(|not_after| {
+            let mut leaf = CertBuilder::v3("b", "old");
+            leaf.not_after = not_after;
+            node(&[&leaf.sign(&key, &ca_key), &ca], &key)
+        });
+        assert!(trusts(&member, &newcomer));
+        let both = issued("new", "a").with_previous(&member, [member.leaf_sha256()]);
+        assert!(trusts(&both, &member));
+        assert!(!trusts(&both, &newcomer));
+    }
+
+    #[test]
+    fn listed_root_still_vouches_for_removed_intermediate() {
+        let [root_key, ca_key, key] = [(); 3].map(|()| TestKey::new());
+        let root = CertBuilder::ca("root", "root").self_signed(&root_key);
+        let ca = CertBuilder::ca("issuing", "root").sign(&ca_key, &root_key);
+        let [old, newcomer] = ["a", "b"].map(|name| {
+            let leaf = CertBuilder::v3(name, "issuing").sign(&key, &ca_key);
+            node(&[&leaf, &ca, &root], &key)
+        });
+        let leaf = CertBuilder::v3("a", "root").sign(&key, &root_key);
+        let both = node(&[&leaf, &root], &key).with_previous(&old, [old.leaf_sha256()]);
+        assert!(trusts(&both, &newcomer));
     }
 
     /// Both nodes have the new files, but one of them is still presenting its previous certificate.
@@ -148,7 +174,7 @@ mod tests {
     fn handshake_announces_next_certificate_during_rotation() {
         let old = issued("old", "a");
         let new = issued("new", "a");
-        let both = new.with_previous(&old);
+        let both = new.with_previous(&old, [old.leaf_sha256()]);
         let waiting = both.with_credentials_of(&old);
         assert_eq!(waiting.chain(), old.chain());
         assert!(!trusts(&new, &waiting));

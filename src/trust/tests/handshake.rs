@@ -127,11 +127,32 @@ fn outdated_certificate_is_refused_with_unknown_ca() {
         let pki = TestPki::new(&CertBuilder::ca("root", "root"));
         node_at(&[&pki.own, &pki.root], &pki.own_key, NOW)
     });
-    let rotating = new.with_previous(&old).with_credentials_of(&old);
+    let rotating = new.with_previous(&old, []).with_credentials_of(&old);
     assert_handshake_fails(
         &new,
         &rotating,
         "bad-signature",
+        AlertDescription::UnknownCA,
+    );
+}
+
+#[test]
+fn new_certificate_from_removed_ca_fails_handshake() {
+    let [old, new] = ["old", "new"].map(|name| (name, TestKey::new()));
+    let issue = |(ca_name, ca_key): &(&'static str, TestKey)| {
+        let key = TestKey::new();
+        let ca = CertBuilder::ca(ca_name, ca_name).self_signed(ca_key);
+        let leaf = CertBuilder::v3("a", ca_name).sign(&key, ca_key);
+        node_at(&[&leaf, &ca], &key, NOW)
+    };
+    let (member, newcomer) = (issue(&old), issue(&old));
+    let rotating = issue(&new)
+        .with_previous(&member, [member.leaf_sha256()])
+        .with_credentials_of(&member);
+    assert_handshake_fails(
+        &rotating,
+        &newcomer,
+        "unknown-issuer",
         AlertDescription::UnknownCA,
     );
 }

@@ -4,7 +4,9 @@
 //! then the system roots if they are in use. They aren't indexed by subject or serial number,
 //! because popular tutorials produce certificates in which both are identical.
 
-use std::sync::OnceLock;
+use std::borrow::Cow;
+use std::collections::BTreeSet;
+use std::sync::{Arc, OnceLock};
 
 use rustls::pki_types::{CertificateDer, ServerName, SignatureVerificationAlgorithm};
 
@@ -15,6 +17,7 @@ use super::revocation::RevocationList;
 use super::signature_cache::{CachedAlgorithm, SignatureCache};
 use crate::x509::certificate::ParsedCertificate;
 use crate::x509::distinguished_name::DistinguishedName;
+use crate::x509::fingerprint::Fingerprint;
 use crate::x509::names::CertNames;
 use crate::x509::signature;
 
@@ -22,6 +25,8 @@ use crate::x509::signature;
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Truststore {
     anchors: Vec<TrustedCertificate>,
+    /// The only peer certificates that previous anchors still vouch for.
+    retained: Arc<BTreeSet<Fingerprint>>,
     identity: IdentityRules,
     /// Unless there are identity rules, a publicly trusted certificate must cover one of these
     /// hosts.
@@ -46,6 +51,7 @@ impl Truststore {
     pub(crate) fn new(identity: IdentityRules, contact_hosts: Vec<ServerName<'static>>) -> Self {
         Self {
             anchors: Vec::new(),
+            retained: Arc::default(),
             identity,
             contact_hosts,
             revocations: RevocationList::default(),
@@ -147,9 +153,14 @@ impl Truststore {
         other
     }
 
-    /// Returns a copy that also trusts the certificates in `previous`.
-    pub(crate) fn with_previous(&self, previous: &Self) -> Self {
+    /// Returns a copy in which `previous`'s anchors still vouch for the `retained` certificates.
+    pub(crate) fn with_previous(
+        &self,
+        previous: &Self,
+        retained: impl IntoIterator<Item = Fingerprint>,
+    ) -> Self {
         let mut both = self.clone();
+        Arc::make_mut(&mut both.retained).extend(retained);
         for anchor in &previous.anchors {
             if both.find_by_der(anchor.certificate.der()).next().is_none() {
                 both.anchors.push(TrustedCertificate {
@@ -159,6 +170,20 @@ impl Truststore {
             }
         }
         both
+    }
+
+    /// Returns the truststore that applies to a peer's certificate.
+    ///
+    /// This is what stops a removed CA from admitting new certificates. Unless `leaf` was retained,
+    /// the previous anchors are left out, so it gets the same verdict as it would after a restart.
+    pub(crate) fn for_leaf(&self, leaf: &CertificateDer<'_>) -> Cow<'_, Self> {
+        let has_previous = self.anchors.iter().any(TrustedCertificate::is_previous);
+        if !has_previous || self.retained.contains(&Fingerprint::of(leaf)) {
+            return Cow::Borrowed(self);
+        }
+        let mut files = self.clone();
+        files.anchors.retain(|anchor| !anchor.is_previous);
+        Cow::Owned(files)
     }
 
     pub(crate) const fn identity(&self) -> &IdentityRules {

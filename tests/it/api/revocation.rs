@@ -9,7 +9,7 @@ use std::time::Duration;
 use phalanx::errors::ReloadError;
 use phalanx::options::SwimConfig;
 use phalanx::simulation::{Testbed, for_each_seed};
-use phalanx::{Credentials, Event, Node, NodeBuilder, StreamItem};
+use phalanx::{Credentials, Event, Node, StreamItem};
 use phalanx_common::Timestamp;
 use phalanx_gossip::wire::message::{GossipMessage, encode_message};
 use phalanx_node::{AdminHandle, Diagnosis, ProblemCode};
@@ -286,7 +286,7 @@ fn assert_expired_member_is_expelled(own_lifetime: Duration, distrust: fn(&TwoCa
 
         distrust(&pair);
         for _ in 0..2 {
-            pair.node.reload_tls().await?;
+            pair.node.reload_tls_without_overlap().await?;
             pair.assert_locked_out().await;
         }
         Ok(())
@@ -335,9 +335,7 @@ impl TwoCaPair {
         };
 
         let node = builder("1", &issue("1", lifetimes[0])?, "2")?;
-        let mut config = node.config()?;
-        config.trust_overlap = Duration::ZERO;
-        let node = NodeBuilder::from(config).start().await?;
+        let node = node.start().await?;
 
         let certificate = issue("2", lifetimes[1])?;
         // The member must keep sending datagrams long after the node has stopped answering.

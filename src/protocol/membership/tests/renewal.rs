@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use super::*;
 use crate::membership::identities::{ChainVerdict, RenewalStep};
+use phalanx_gossip::wire::frame::PeerCheckFailure;
 
 /// Returns a node that has asked members 2 and 3 about its next certificate.
 fn polling_node() -> Membership {
@@ -13,8 +14,7 @@ fn polling_node() -> Membership {
     let offer = CertificateOffer {
         certificate: non_expiring([1; 32]),
         chain: vec![vec![1]],
-        due: NOW + Duration::from_secs(600),
-        latest: NOW + Duration::from_secs(600),
+        deadline: NOW + Duration::from_secs(600),
         retry_interval: Duration::from_secs(60),
     };
     node.identities.replace_offer(NOW, Some(offer));
@@ -49,5 +49,20 @@ fn renewal_waits_for_busy_member() {
 fn renewal_proceeds_without_unreachable_member() {
     let unreachable = ChainVerdict::NoReply(RefusalCode::Unreachable);
     let step = complete_poll(&mut polling_node(), unreachable);
+    assert!(matches!(step, RenewalStep::Present(_)));
+}
+
+#[test]
+fn one_objection_delays_renewal_until_deadline() {
+    let mut node = polling_node();
+    let objection = PeerCheckFailure::new(RefusalCode::UnknownIssuer, "");
+    let step = complete_poll(&mut node, ChainVerdict::Rejected(objection));
+    assert!(matches!(step, RenewalStep::Wait));
+
+    node.context.now = NOW + Duration::from_secs(599);
+    let step = node.identities.renew(&mut node.context, None);
+    assert!(matches!(step, RenewalStep::Poll(..)));
+    node.context.now = NOW + Duration::from_secs(600);
+    let step = node.identities.renew(&mut node.context, None);
     assert!(matches!(step, RenewalStep::Present(_)));
 }

@@ -10,7 +10,6 @@ use super::selector::{NodeSelector, node_number};
 use super::units::DurationSpec;
 use crate::{CertValidity, CertificateAuthority, NodeCertificate, NodeId};
 use phalanx_common::Timestamp;
-use phalanx_node::DEFAULT_TRUST_OVERLAP;
 use phalanx_trust::{TlsConfig, TlsContext, TlsPem};
 
 const DAY: Duration = Duration::from_secs(86_400);
@@ -30,8 +29,8 @@ pub struct CertificateSpec {
     pub shared: bool,
     /// Additional trusted CAs.
     pub trusts: Vec<String>,
-    /// How long the old files normally stay trusted after a reload.
-    pub overlap: DurationSpec,
+    /// Keep the members that depend on a removed CA. `false` acts like `--no-overlap`.
+    pub overlap: bool,
 }
 
 impl Default for CertificateSpec {
@@ -42,7 +41,7 @@ impl Default for CertificateSpec {
             valid: DurationSpec(DAY * 365),
             shared: false,
             trusts: Vec::new(),
-            overlap: DurationSpec(DEFAULT_TRUST_OVERLAP),
+            overlap: true,
         }
     }
 }

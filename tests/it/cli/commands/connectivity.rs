@@ -16,14 +16,10 @@ use crate::tls::openssl_recipes::NodeCertFiles;
 /// Longer than any of these tests, so that no member is declared dead.
 const FAILURE_TIMEOUT: (&str, &str) = ("ZEEBE_BROKER_CLUSTER_MEMBERSHIP_FAILURETIMEOUT", "5m");
 
-/// Makes a member stop trusting a removed CA immediately.
-const NO_TRUST_OVERLAP: (&str, &str) = ("ZEEBE_BROKER_NETWORK_SECURITY_TRUSTOVERLAP", "0s");
-
 fn start_cluster(fixture: &BrokerFixture, security: &[BrokerSecurity]) -> Vec<BrokerProcess> {
     let start = |id: usize| {
         let mut variables = fixture.variables(id, &security[id], &[0, 1, 2]);
         variables.push((FAILURE_TIMEOUT.0, FAILURE_TIMEOUT.1.to_owned()));
-        variables.push((NO_TRUST_OVERLAP.0, NO_TRUST_OVERLAP.1.to_owned()));
         fixture.start_with_env(id, &variables)
     };
     let brokers: Vec<BrokerProcess> = (0..3).map(start).collect();
@@ -68,13 +64,14 @@ fn files(security: &BrokerSecurity) -> &NodeCertFiles {
     files
 }
 
-/// Replaces a broker's chain file and waits for it to take effect.
+/// Replaces a broker's chain file, without an overlap, and waits for it to take effect.
 ///
 /// This relies on the HTTP response, since the broker logs the reload before its connections have
 /// switched certificates.
 fn reload(fixture: &BrokerFixture, id: usize, chain: &Path, pem: &str) {
     fs::write(chain, pem).unwrap();
-    let (head, body) = request(fixture.admin_port(id), "POST", "/certificates/reload").unwrap();
+    let path = "/certificates/reload?overlap=false";
+    let (head, body) = request(fixture.admin_port(id), "POST", path).unwrap();
     assert!(head.starts_with("HTTP/1.0 200"), "{head}\n{body}");
 }
 

@@ -73,10 +73,9 @@ fn node_objects_whenever_peers_refuse_its_certificate() {
             credentials: Credentials::files(directory.path().join("own.pem"), corpus.path(key)),
             ..options.clone()
         };
-        let is_self_signed = TlsContext::load(&alone, now)
-            .unwrap()
-            .0
-            .lists_own_issuer(now);
+        let (_, when_alone) = TlsContext::load(&alone, now).unwrap();
+        let lacks_issuer = |it: &TlsWarning| matches!(it, TlsWarning::OwnIssuerNotListed { .. });
+        let is_self_signed = !when_alone.iter().any(lacks_issuer);
         cas.retain(|ca| is_self_signed || *ca != own);
         let read = |file| std::fs::read_to_string(file).unwrap();
         let peer_chain = read(&bystander.certificate_chain) + &certificates_to_pem(&cas);
