@@ -165,8 +165,9 @@ const fn row(code: RefusalCode) -> (&'static str, &'static str, Option<&'static 
         ),
         RefusalCode::NameMismatch => (
             "a certificate lacks the expected name",
-            "with a public CA, list all node names in peerIdentity.dns. Otherwise, reissue it for \
-             the dialed host, or set advertisedHost to one of its names",
+            "with a public or system CA, list all node names in peerIdentity.dns, or add your own \
+             CA to trustedCertificatesPath. Otherwise, reissue the certificate for the dialed \
+             host, or set advertisedHost to one of its names",
             CHAIN,
         ),
         RefusalCode::CertificateRejected => (

@@ -1,36 +1,36 @@
 //! Decides whether to trust the system's root CAs, and loads them.
 //!
-//! Anyone can get a certificate from a public CA. The system roots are therefore used only if they
-//! are explicitly enabled, or if none of the node's files contains a self-signed certificate. Even
-//! then, a peer must match an identity rule. If there are no rules, the peer's certificate must
-//! cover a contact point's host (see [`crate::verify::path`]).
+//! The decision never depends on identity rules or contact points, so that restricting a node can't
+//! widen its trust. [`crate::verify::path`] limits which peers the roots may admit.
 
 use std::path::PathBuf;
 
+use super::lint::own_path;
+use super::node_credentials::{NodeCredentials, presented_chain};
 use super::warning::TlsWarning;
 use crate::load::error::{CertLoadError, CertLoadErrorKind, CertSource};
 use crate::load::input::LoadedPem;
 use crate::verify::anchor_origin::AnchorOrigin;
-use crate::verify::truststore::{TrustedCertificate, Truststore, is_self_signed};
+use crate::verify::truststore::{
+    TrustedCertificate, Truststore, check_anchor_ca, check_v3_ca, is_self_signed,
+};
 use crate::x509::certificate::ParsedCertificate;
 use crate::x509::signature;
+use phalanx_common::Timestamp;
 
 /// Whether to trust the system's root CAs.
+///
+/// Since anyone can get a certificate from these CAs, a peer that only they vouch for must also
+/// name a [contact host](crate::TlsConfig::contact_hosts) or match a `dns` or `ip` rule.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum SystemRoots {
-    /// Trust the system roots only as a fallback.
+    /// Trust the system roots only if, at startup, they vouch for the node's own certificate and
+    /// its files list no root.
     ///
-    /// The system roots are used if all of the following hold:
-    ///
-    /// * The node's files contain no self-signed certificate.
-    /// * A system CA signed one of the listed certificates, or the node's own certificate is the
-    ///   only one listed.
-    /// * An identity rule or contact host is configured.
-    ///
-    /// Without this fallback, nodes with certificates from different intermediates of the same
-    /// public CA would refuse each other. It can only be activated at startup, never by a reload or
-    /// by replacing a running node's credentials.
+    /// This lets nodes accept each other although their certificates come from different
+    /// intermediates of one public CA. A reload never turns the roots on, and turns them off if it
+    /// finds a root in the files.
     #[default]
     Auto,
     /// Use the CAs in this PEM file in place of the system roots.
@@ -44,150 +44,122 @@ pub enum SystemRoots {
     On,
 }
 
-/// Decides whether the system roots should be trusted.
-pub(crate) struct SystemRootsSelector<'a> {
-    pub(crate) option: &'a SystemRoots,
-    /// The certificates from the chain file and the trusted certificates file.
-    pub(crate) listed: &'a [&'a ParsedCertificate],
-    /// Whether any identity rules or contact hosts are configured.
-    pub(crate) is_restricted: bool,
-}
-
-impl SystemRootsSelector<'_> {
-    /// Loads the system roots if they should be trusted, adding a warning when they are used or
-    /// have to be skipped.
-    ///
-    /// # Errors
-    ///
-    /// Fails if the roots are explicitly enabled but none can be loaded, or if there is no identity
-    /// rule or contact host to restrict them.
-    pub(crate) fn load(
-        &self,
-        warnings: &mut Vec<TlsWarning>,
-    ) -> Result<Vec<ParsedCertificate>, CertLoadError> {
-        match self.option {
-            SystemRoots::Off => Ok(Vec::new()),
-            SystemRoots::Auto if self.listed.iter().any(|listed| is_self_signed(listed)) => {
-                Ok(Vec::new())
-            }
-            SystemRoots::Auto => {
-                let (roots, warning) = self.choose(self.option.read());
-                warnings.extend(warning);
-                Ok(roots)
-            }
-            SystemRoots::Bundle(_) | SystemRoots::On if !self.is_restricted => {
-                let kind = CertLoadErrorKind::SystemRootsWithoutContactPoints;
-                Err(CertLoadError::new(CertSource::SystemRoots, kind))
-            }
-            SystemRoots::Bundle(_) | SystemRoots::On => {
-                let roots = self.option.read()?;
-                let count = roots.len();
-                warnings.push(TlsWarning::SystemRootsUsed { count });
-                Ok(roots)
-            }
-        }
-    }
-
-    /// Implements [`SystemRoots::Auto`], given the result of reading the system roots.
-    pub(crate) fn choose(
-        &self,
-        read: Result<Vec<ParsedCertificate>, CertLoadError>,
-    ) -> (Vec<ParsedCertificate>, Option<TlsWarning>) {
-        let is_single = self.listed.len() == 1;
-        let skipped = |kind: &CertLoadErrorKind| TlsWarning::SystemRootsSkipped {
-            cause: kind.to_string(),
-        };
-        let roots = match read {
-            Ok(roots) => roots,
-            Err(error) => return (Vec::new(), is_single.then(|| skipped(&error.kind))),
-        };
-        let has_root_signer = self.listed.iter().any(|listed| has_signer(listed, &roots));
-        match (has_root_signer, self.is_restricted) {
-            (_, true) if has_root_signer || is_single => {
-                let count = roots.len();
-                (roots, Some(TlsWarning::SystemRootsUsed { count }))
-            }
-            (true, false) => {
-                let kind = CertLoadErrorKind::SystemRootsWithoutContactPoints;
-                (Vec::new(), Some(skipped(&kind)))
-            }
-            _ => (Vec::new(), None),
-        }
-    }
+/// When a node's certificates are being loaded.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum LoadPhase {
+    Startup,
+    Reload { uses_native_roots: bool },
 }
 
 impl SystemRoots {
-    /// Reads the roots, whether or not they will be trusted.
-    fn read(&self) -> Result<Vec<ParsedCertificate>, CertLoadError> {
-        match self {
-            Self::Bundle(file) => LoadedPem::read(CertSource::SystemRoots, file)?.certificates(),
-            _ => load_native_roots()
-                .map_err(|kind| CertLoadError::new(CertSource::SystemRoots, kind)),
+    /// Returns the roots to trust in addition to `listed`, which holds the certificates in the
+    /// node's files, starting with its own.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the roots are explicitly enabled or already in use, but none can be loaded.
+    pub(crate) fn load(
+        &self,
+        listed: &[ParsedCertificate],
+        phase: LoadPhase,
+        now: Timestamp,
+    ) -> Result<Vec<ParsedCertificate>, CertLoadError> {
+        match (self, phase) {
+            (Self::Bundle(file), _) => {
+                LoadedPem::read(CertSource::SystemRoots, file)?.certificates()
+            }
+            (Self::Off, _) => Ok(Vec::new()),
+            (Self::On, _) => read_store(),
+            (Self::Auto, _) if listed.iter().any(is_root) => Ok(Vec::new()),
+            (Self::Auto, LoadPhase::Startup) => match read_store() {
+                Ok(roots) if vouch_for_own(&roots, listed, now) => Ok(roots),
+                _ => Ok(Vec::new()),
+            },
+            (Self::Auto, LoadPhase::Reload { uses_native_roots }) if uses_native_roots => {
+                read_store()
+            }
+            (Self::Auto, LoadPhase::Reload { .. }) => Ok(Vec::new()),
         }
     }
 
-    /// Warns if a listed CA chains up to a system root and there are no identity rules.
+    /// Warns if there are no identity rules and a listed CA is a system root or was signed by one.
     ///
-    /// This also catches a corporate CA installed in the system store, which has usually issued
-    /// certificates to many people in the company.
-    pub(crate) fn public_ca_warning(&self, truststore: &Truststore) -> Option<TlsWarning> {
-        if !truststore.identity().is_empty() {
+    /// Being listed exempts a CA from the limits on system roots, unless its certificates carry a
+    /// public policy. Parsing the system's store is slow, so it is only read for this warning if
+    /// the files list a CA that is unrelated to the node's own certificate, as a copy of the
+    /// system's bundle does.
+    pub(crate) fn public_ca_warning(
+        &self,
+        credentials: &NodeCredentials,
+        truststore: &Truststore,
+    ) -> Option<TlsWarning> {
+        if *self == Self::Off || !truststore.identity().is_empty() {
             return None;
         }
-        let (roots, listed): (Vec<_>, Vec<_>) = truststore
+        let (loaded, listed): (Vec<_>, Vec<_>) = truststore
             .anchors()
             .iter()
             .filter(|anchor| anchor.ca_status().is_ok())
             .partition(|anchor| anchor.origin() == AnchorOrigin::SystemRoots);
-        let roots: Vec<ParsedCertificate> = match (listed.is_empty(), roots.is_empty()) {
-            (true, _) => return None,
-            (false, true) => self.read().ok()?,
-            (false, false) => roots
-                .into_iter()
-                .map(|root| root.certificate().clone())
-                .collect(),
+        let own_path = own_path(credentials, truststore);
+        let is_unrelated = |ca: &&TrustedCertificate| {
+            let name = ca.certificate().subject();
+            let mut own = own_path.iter();
+            !own.any(|own| own.subject() == name || own.issuer() == name)
         };
-        let publicly_signed: Vec<_> = listed
+        let roots = if loaded.is_empty() && listed.iter().any(is_unrelated) {
+            read_store().ok()?
+        } else {
+            let roots = loaded.iter().map(|root| root.certificate().clone());
+            roots.collect()
+        };
+        let public: Vec<_> = listed
             .iter()
-            .filter(|anchor| leads_to_root(anchor.certificate(), &listed, &roots, DEPTH_MAX))
+            .filter(|ca| roots.iter().any(|root| vouches_for(root, ca.certificate())))
             .collect();
-        let names: Vec<String> = publicly_signed
+        let names: Vec<String> = public
             .iter()
             .take(SHOWN_MAX)
             .map(|anchor| format!("{} ({})", anchor.certificate().subject(), anchor.origin()))
             .collect();
         (!names.is_empty()).then(|| TlsWarning::PubliclySignedAnchors {
-            more: publicly_signed.len() - names.len(),
+            more: public.len() - names.len(),
             authorities: names,
         })
     }
 }
 
-fn has_signer(certificate: &ParsedCertificate, authorities: &[ParsedCertificate]) -> bool {
-    authorities.iter().any(|ca| {
-        ca.subject() == certificate.issuer() && signature::verify_issued(certificate, ca).is_ok()
+/// Returns whether a listed certificate is a root. A CA's own signature isn't checked, since old
+/// roots use algorithms that we can't verify.
+fn is_root(certificate: &ParsedCertificate) -> bool {
+    (certificate.is_self_issued() && check_v3_ca(certificate).is_ok())
+        || is_self_signed(certificate)
+}
+
+/// Returns whether a valid root vouches for the first of `listed`, directly or through the CAs
+/// above it.
+fn vouch_for_own(
+    roots: &[ParsedCertificate],
+    listed: &[ParsedCertificate],
+    now: Timestamp,
+) -> bool {
+    let own_chain = presented_chain(listed);
+    let mut own = listed.iter().filter(|it| own_chain.contains(it.der()));
+    own.any(|own| {
+        let mut valid = roots.iter().filter(|root| root.validity().contains(now));
+        valid.any(|root| vouches_for(root, own) && check_anchor_ca(root).is_ok())
     })
 }
 
-/// Returns whether `ca` is a system root or chains up to one, possibly through other listed CAs.
-fn leads_to_root(
-    ca: &ParsedCertificate,
-    listed: &[&TrustedCertificate],
-    roots: &[ParsedCertificate],
-    depth: usize,
-) -> bool {
-    let is_root =
-        |root: &ParsedCertificate| root.spki() == ca.spki() && root.subject() == ca.subject();
-    roots.iter().any(is_root)
-        || has_signer(ca, roots)
-        || depth > 0
-            && listed.iter().any(|above| {
-                let above = above.certificate();
-                above.subject() == ca.issuer()
-                    && above.der() != ca.der()
-                    && signature::verify_issued(ca, above).is_ok()
-                    && leads_to_root(above, listed, roots, depth - 1)
-            })
+/// Returns whether `certificate` was signed by `root`, or is a certificate for the same CA.
+fn vouches_for(root: &ParsedCertificate, certificate: &ParsedCertificate) -> bool {
+    let is_same_ca = root.subject() == certificate.subject() && root.spki() == certificate.spki();
+    let is_issuer = root.subject() == certificate.issuer();
+    is_same_ca || (is_issuer && signature::verify_issued(certificate, root).is_ok())
+}
+
+fn read_store() -> Result<Vec<ParsedCertificate>, CertLoadError> {
+    load_native_roots().map_err(|kind| CertLoadError::new(CertSource::SystemRoots, kind))
 }
 
 #[cfg(not(feature = "system-roots"))]
@@ -217,7 +189,5 @@ fn load_native_roots() -> Result<Vec<ParsedCertificate>, CertLoadErrorKind> {
     Ok(certificates)
 }
 
-/// How many listed CAs to follow when looking for a system root.
-const DEPTH_MAX: usize = 4;
 /// The maximum number of CAs named in a warning.
 const SHOWN_MAX: usize = 3;

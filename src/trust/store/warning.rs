@@ -121,17 +121,6 @@ pub enum TlsWarning {
         /// The certificate's subject.
         subject: String,
     },
-    /// The node's certificate comes from a public CA, and no identity rule or contact host
-    /// distinguishes it from an outsider's.
-    #[error(
-        "this node's certificate ({subject}) comes from a public CA and does not match any contact \
-         point host, so nodes with the same settings will refuse it. List all node names in \
-         peerIdentity.dns"
-    )]
-    OwnCertificatePubliclyTrusted {
-        /// The certificate's subject.
-        subject: String,
-    },
     /// Peers would refuse the node's certificate for a reason that no other variant covers.
     #[error(
         "nodes with the same settings will refuse this node{}: {cause}{}",
@@ -154,7 +143,7 @@ pub enum TlsWarning {
     /// The node trusts CAs that were signed by a public CA.
     #[error(
         "a public CA trusted by this system signed {}{}, so outsiders may hold certificates issued \
-         by {}. List your nodes' names in peerIdentity",
+         by {}. List your nodes' names in peerIdentity.dns",
         authorities.join(" and "),
         AndMoreSuffix(*.more),
         if authorities.len() + *.more > 1 { "them" } else { "it" }
@@ -165,23 +154,10 @@ pub enum TlsWarning {
         /// How many more were left out of the list.
         more: usize,
     },
-    /// A reload left the system roots off, although a restart would turn them on.
-    #[error(
-        "the certificate chain has no root CA, so this node will trust the system CAs once it \
-         restarts. To prevent that, add your root CA to the chain or set systemRoots to false. To \
-         trust them now, set it to true"
-    )]
-    SystemRootsDeferred,
-    /// The system roots appear to be needed but can't be used.
-    #[error("not trusting the system CAs: {cause}")]
-    SystemRootsSkipped {
-        /// Why they can't be used.
-        cause: String,
-    },
     /// The node is trusting the system roots.
     #[error(
-        "trusting {count} system CAs, but only for peers that match an identity rule or, if there \
-         are no rules, whose subjectAltName is a contact point host"
+        "trusting {count} system CAs, but only for certificates that name a contact point or a host \
+         in peerIdentity.dns or peerIdentity.ip"
     )]
     SystemRootsUsed {
         /// The number of root CAs loaded.
@@ -195,9 +171,6 @@ impl TlsWarning {
         match cause {
             VerifyError::BadSignature { issuer, .. }
             | VerifyError::UnknownIssuer { issuer, .. } => Self::OwnIssuerNotListed { issuer },
-            VerifyError::NameMismatch { subject, .. } => {
-                Self::OwnCertificatePubliclyTrusted { subject }
-            }
             VerifyError::Revoked { .. } => Self::Revoked(cause),
             _ => Self::OwnCertificateRefused { cause },
         }
@@ -213,13 +186,10 @@ impl TlsWarning {
             self,
             Self::ConstraintsBypassed { .. }
                 | Self::OwnCertificateIsCa { .. }
-                | Self::OwnCertificatePubliclyTrusted { .. }
                 | Self::OwnCertificateRefused { .. }
                 | Self::OwnIssuerNotListed { .. }
                 | Self::PubliclySignedAnchors { .. }
                 | Self::RevocationBypassed { .. }
-                | Self::SystemRootsDeferred
-                | Self::SystemRootsSkipped { .. }
                 | Self::SystemRootsUsed { .. }
         )
     }

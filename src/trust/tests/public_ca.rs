@@ -50,6 +50,22 @@ impl PublicCaFixture {
         };
         TlsContext::load(&options, NOW).unwrap()
     }
+
+    /// Issues `certificate`, and returns why `verifier` refuses it, if it does.
+    fn refusal(
+        &self,
+        verifier: &TlsContext,
+        certificate: &CertBuilder,
+        member_id: Option<&str>,
+    ) -> Option<&'static str> {
+        let chain = [certificate.sign(&TestKey::new(), &self.int_key)];
+        let claims = PeerClaims {
+            member_id,
+            hosts: &[],
+        };
+        let verdict = verifier.verify_claims(&chain, PeerRole::Server, &claims, NOW);
+        verdict.err().map(|error| error.reason())
+    }
 }
 
 fn leaf(subject: &'static str, san: Vec<u8>) -> CertBuilder {
@@ -131,23 +147,56 @@ fn public_ca_certificate_is_accepted_if_pinned_or_allowlisted() {
     assert_refused(&context, &[&outsider], "identity");
 }
 
-/// A `{memberId}` rule lets the certificate through the handshake, but is enforced on the signed
-/// identity.
+/// The id only arrives after the handshake, which must already turn away foreign domains.
 #[test]
-fn publicly_trusted_certificate_must_match_member_id_rule() {
+fn member_id_rule_limits_public_hosts() {
     let public = PublicCaFixture::new();
     let identity = PeerIdentityConfig {
-        dns: vec!["{memberId}.example".to_owned()],
+        dns: vec!["node-{memberId}.own.example".to_owned()],
         ..PeerIdentityConfig::default()
     };
     let (context, _) = public.verifier(&[&public.own, &public.int], &[], &[], identity);
-    let outsider = leaf("evil", dns_name("evil.test")).sign(&TestKey::new(), &public.int_key);
-    let claims = PeerClaims {
-        member_id: Some("evil"),
-        hosts: &[],
+    for (host, member_id, refusal) in [
+        ("node-1.own.example", None, None),
+        ("NODE-1.own.example", None, None),
+        ("node-1.own.example", Some("1"), None),
+        ("node-1.own.example", Some("2"), Some("identity")),
+        ("evil.test", None, Some("name-mismatch")),
+        ("evil.test", Some("evil"), Some("identity")),
+        ("node-1.own.example.evil.test", None, Some("name-mismatch")),
+        ("node-1-own.example", None, Some("name-mismatch")),
+        ("node-1.x.own.example", Some("1.x"), Some("identity")),
+        ("*.own.example", None, Some("name-mismatch")),
+        ("*.own.example", Some("1"), Some("identity")),
+    ] {
+        let certificate = leaf("peer", dns_name(host));
+        let found = public.refusal(&context, &certificate, member_id);
+        assert_eq!(found, refusal, "{host} as {member_id:?}");
+    }
+}
+
+#[test]
+fn public_certificate_needs_listed_host_and_rule() {
+    let public = PublicCaFixture::new();
+    let identity = PeerIdentityConfig {
+        common_name: vec!["zeebe-.*".to_owned()],
+        dns: vec!["rule.own.example".to_owned()],
+        ip: vec!["192.0.2.1".to_owned()],
+        ..PeerIdentityConfig::default()
     };
-    let verdict = context.verify_claims(&[outsider], PeerRole::Server, &claims, NOW);
-    assert_eq!(verdict.unwrap_err().reason(), "identity");
+    let chain = [&public.own, &public.int];
+    let (context, _) = public.verifier(&chain, &[], &["contact.example"], identity);
+    for (name, host, refusal) in [
+        ("zeebe-1", dns_name("evil.test"), Some("name-mismatch")),
+        ("zeebe-1", dns_name("contact.example"), None),
+        ("other", dns_name("contact.example"), Some("identity")),
+        ("other", dns_name("rule.own.example"), None),
+        ("other", dns_name("*.own.example"), None),
+        ("other", ip_address(&[192, 0, 2, 1]), None),
+    ] {
+        let found = public.refusal(&context, &leaf(name, host.clone()), Some("1"));
+        assert_eq!(found, refusal, "{name} with {}", host.escape_ascii());
+    }
 }
 
 #[test]
@@ -159,72 +208,26 @@ fn own_publicly_trusted_certificate_causes_warning() {
         let (_, warnings) = public.verifier(&[own, int], &[], hosts, PeerIdentityConfig::default());
         warnings
     };
-    let subject = "CN=own".to_owned();
-    let expected = [TlsWarning::OwnCertificatePubliclyTrusted { subject }];
-    assert_eq!(warnings(&["10.0.0.1"]), expected);
+    let [warning] = &warnings(&["10.0.0.1"])[..] else {
+        panic!("there should be exactly one warning");
+    };
+    let remedy = "add its host to peerIdentity.dns, or add the certificate itself to \
+                  trustedCertificatesPath";
+    assert!(warning.to_string().ends_with(remedy), "{warning}");
     assert_eq!(warnings(&["node-0.example"]), []);
 }
 
-/// Covers listed CAs that are system roots themselves, or that chain up to one directly or
-/// indirectly.
 #[test]
-fn trusting_publicly_signed_ca_warns_with_its_name() {
-    let root_key = TestKey::new();
-    let int_key = TestKey::new();
-    let own_key = TestKey::new();
-    let root = CertBuilder::ca("X1", "X1").self_signed(&root_key);
-    let int = CertBuilder::ca("R12", "X1").sign(&int_key, &root_key);
-    let below = CertBuilder::ca("R12a", "R12").sign(&TestKey::new(), &int_key);
-    let company = CertBuilder::ca("company", "company").self_signed(&TestKey::new());
-    let own = CertBuilder::v3("own", "R12").sign(&own_key, &int_key);
-    let roots = tempfile::NamedTempFile::new().unwrap();
-    std::fs::write(roots.path(), chain_file(&[&root])).unwrap();
-    let roots = SystemRoots::Bundle(roots.path().to_owned());
-    let warned = |listed: &[&CertificateDer<'_>]| {
-        let context = node(listed, &own_key);
-        let warning = roots.public_ca_warning(context.truststore());
-        warning.map(|warning| warning.to_string())
-    };
-    assert_eq!(warned(&[&own, &company]), None);
-    assert_eq!(warned(&[&own]), None);
-    let text = warned(&[&own, &company, &int]).unwrap();
-    assert_eq!(
-        text,
-        "a public CA trusted by this system signed CN=R12 (chain file), so outsiders may hold \
-         certificates issued by it. List your nodes' names in peerIdentity"
-    );
-    let text = warned(&[&own, &root, &below, &int]).unwrap();
-    assert!(
-        text.contains("CN=X1 (chain file) and CN=R12a (chain file) and CN=R12 (chain file)"),
-        "{text}"
-    );
-}
-
-#[test]
-fn dotted_id_matches_only_private_common_name() {
+fn member_id_cannot_choose_public_domain() {
     let public = PublicCaFixture::new();
     let identity = PeerIdentityConfig {
-        common_name: vec![
-            "node-{memberId}".to_owned(),
-            r"{memberId}\.own\.example".to_owned(),
-        ],
+        common_name: vec!["node-{memberId}".to_owned()],
         ..PeerIdentityConfig::default()
     };
     let (context, _) = public.verifier(&[&public.own, &public.int], &[], &[], identity);
-    let verify = |certificate: CertBuilder, id| {
-        let chain = [certificate.sign(&TestKey::new(), &public.int_key)];
-        let claims = PeerClaims {
-            member_id: Some(id),
-            hosts: &[],
-        };
-        context.verify_claims(&chain, PeerRole::Server, &claims, NOW)
-    };
-    let (name, id) = ("node-1.stranger.example", "1.stranger.example");
-    let error = verify(leaf(name, dns_name(name)), id).unwrap_err();
-    assert!(
-        error.to_string().contains("must not contain dots"),
-        "{error}"
-    );
-    verify(CertBuilder::v3(name, "R12"), id).unwrap();
-    verify(leaf("1.own.example", dns_name("1.own.example")), "1").unwrap();
+    let (name, id) = ("node-1.stranger.example", Some("1.stranger.example"));
+    let refusal = public.refusal(&context, &leaf(name, dns_name(name)), id);
+    assert_eq!(refusal, Some("name-mismatch"));
+    let private = CertBuilder::v3(name, "R12");
+    assert_eq!(public.refusal(&context, &private, id), None);
 }

@@ -1,11 +1,8 @@
-//! Tests when the system roots are used, and that they only admit peers matching a contact host or
-//! identity rule.
+//! Tests when the system roots are used, and that they only admit peers that name a listed host.
 
 use std::fs;
 
 use super::*;
-use crate::store::system_roots::SystemRootsSelector;
-use crate::verify::truststore::is_self_signed;
 
 struct SystemRootsFixture {
     directory: tempfile::TempDir,
@@ -86,14 +83,17 @@ fn system_roots_trust_only_certificates_naming_contact_points() {
     let (context, warnings) = setup
         .load(setup.bundle(), &["node1.example.com", "10.0.0.1", "[::1]"])
         .unwrap();
-    assert_eq!(
-        warnings,
-        [
-            TlsWarning::SystemRootsUsed { count: 1 },
-            TlsWarning::OwnCertificatePubliclyTrusted {
-                subject: "CN=own".to_owned()
-            }
-        ]
+    assert!(
+        matches!(
+            warnings[..],
+            [
+                TlsWarning::SystemRootsUsed { count: 1 },
+                TlsWarning::OwnCertificateRefused {
+                    cause: VerifyError::NameMismatch { .. }
+                }
+            ]
+        ),
+        "{warnings:?}"
     );
     let mut v6 = [0; 16];
     v6[15] = 1;
@@ -121,8 +121,7 @@ fn system_roots_trust_only_certificates_naming_contact_points() {
     assert_refused(&context, &[&v1], "name-mismatch");
 }
 
-/// Once there is an identity rule, only the rule matters, whether or not contact hosts are
-/// configured.
+/// Naming a contact point doesn't exempt a certificate from the identity rules.
 #[test]
 fn system_roots_trust_only_certificates_matching_identity_rule() {
     let setup = SystemRootsFixture::new();
@@ -153,86 +152,40 @@ fn listed_anchors_take_precedence_over_system_roots() {
     assert_eq!(peer.anchor().origin, AnchorOrigin::ChainFile);
 }
 
+/// Cribl's recipe yields version 1 certificates, which can only be told apart by their common name.
 #[test]
-fn explicit_system_roots_require_contact_point() {
+fn common_name_rule_needs_listed_ca() {
     let setup = SystemRootsFixture::new();
-    for roots in [SystemRoots::On, setup.bundle()] {
-        let error = setup.load(roots, &[]).unwrap_err();
-        assert_eq!(error.reason(), "system-roots-without-contact-points");
-    }
-    let error = setup.load(setup.bundle(), &["not a host"]).unwrap_err();
-    assert_eq!(error.reason(), "system-roots-without-contact-points");
-}
+    let identity = PeerIdentityConfig {
+        common_name: vec![r"worker\.cribl".to_owned()],
+        ..PeerIdentityConfig::default()
+    };
+    let worker = CertBuilder::v1("worker.cribl", "public").sign(&TestKey::new(), &setup.public_key);
+    let mut inputs = setup.inputs(setup.bundle(), &[], identity);
+    let (context, _) = TlsContext::load(&inputs, NOW).unwrap();
+    let error = assert_refused(&context, &[&worker], "name-mismatch");
+    let remedy = "add its host to peerIdentity.dns, or add your own CA to trustedCertificatesPath";
+    assert!(error.to_string().ends_with(remedy), "{error}");
 
-/// Returns whether the system roots would be used, and any warning, given the chain file `listed`
-/// and the system store `roots`.
-fn chosen(
-    listed: &[&CertificateDer<'_>],
-    roots: &[&CertificateDer<'_>],
-    is_restricted: bool,
-) -> (bool, Option<TlsWarning>) {
-    let read = |ders: &[&CertificateDer<'_>]| -> Vec<ParsedCertificate> {
-        ders.iter()
-            .map(|der| ParsedCertificate::from_der(der).unwrap())
-            .collect()
-    };
-    let listed = read(listed);
-    let mut warnings = Vec::new();
-    let listed: Vec<_> = listed.iter().collect();
-    let selector = SystemRootsSelector {
-        option: &SystemRoots::Auto,
-        listed: &listed,
-        is_restricted,
-    };
-    // `load` is only safe to call with a self-signed certificate, as it would otherwise read this
-    // machine's real roots.
-    if listed.iter().any(|one| is_self_signed(one)) {
-        assert!(selector.load(&mut warnings).unwrap().is_empty());
-        return (false, warnings.pop());
-    }
-    let (chosen, warning) = selector.choose(Ok(read(roots)));
-    (!chosen.is_empty(), warning)
+    inputs.config.trusted_certificates = Some(setup.directory.path().join("roots.pem"));
+    let (context, _) = TlsContext::load(&inputs, NOW).unwrap();
+    assert_accepted(&context, &[&worker]);
 }
 
 #[test]
-fn system_roots_are_fallback_when_no_root_is_configured() {
-    let root_key = TestKey::new();
-    let int_key = TestKey::new();
-    let own_key = TestKey::new();
-    let root = CertBuilder::ca("root", "root").self_signed(&root_key);
-    let int = CertBuilder::ca("int", "root").sign(&int_key, &root_key);
-    let own = CertBuilder::v3("own", "int").sign(&own_key, &int_key);
-    let company = CertBuilder::ca("company", "company").self_signed(&TestKey::new());
-    let alone = CertBuilder::v3("own", "own").self_signed(&own_key);
-    let used = Some(TlsWarning::SystemRootsUsed { count: 1 });
-    for (case, listed, roots, expected) in [
-        (
-            "certbot's fullchain.pem",
-            &[&own, &int][..],
-            &root,
-            (true, used.clone()),
-        ),
-        ("a lone leaf", &[&own], &int, (true, used.clone())),
-        ("a lone leaf of a company", &[&own], &company, (true, used)),
-        (
-            "a company's intermediate",
-            &[&own, &int],
-            &company,
-            (false, None),
-        ),
-        ("a listed root", &[&own, &int, &root], &root, (false, None)),
-        (
-            "another listed root",
-            &[&own, &int, &company],
-            &root,
-            (false, None),
-        ),
-        ("self-signed", &[&alone], &root, (false, None)),
-    ] {
-        assert_eq!(chosen(listed, &[roots], true), expected, "{case}");
-    }
-    let (is_chosen, warning) = chosen(&[&own, &int], &[&root], false);
-    assert!(!is_chosen && matches!(warning, Some(TlsWarning::SystemRootsSkipped { .. })));
+fn reloaded_contact_points_replace_listed_hosts() {
+    let setup = SystemRootsFixture::new();
+    let [first, second] = ["a.example", "b.example"].map(|host| setup.leaf(Some(dns_name(host))));
+    let (context, _) = setup.load(setup.bundle(), &["a.example"]).unwrap();
+    assert_accepted(&context, &[&first]);
+    let inputs = setup.inputs(
+        setup.bundle(),
+        &["b.example"],
+        PeerIdentityConfig::default(),
+    );
+    let (context, _) = context.reload(&inputs, NOW).unwrap();
+    assert_refused(&context, &[&first], "name-mismatch");
+    assert_accepted(&context, &[&second]);
 }
 
 #[test]
@@ -284,47 +237,150 @@ fn intermediates_of_one_public_ca_trust_each_other() {
     );
 }
 
-#[test]
-fn dotted_id_is_refused_below_system_root() {
-    let fixture = SystemRootsFixture::new();
-    let roots = SystemRoots::Bundle(fixture.directory.path().join("roots.pem"));
-    let identity = PeerIdentityConfig {
-        common_name: vec!["node-{memberId}".to_owned()],
-        ..PeerIdentityConfig::default()
-    };
-    let (context, _) = fixture.load_with(roots, &[], identity).unwrap();
-    for (name, is_accepted) in [("node-1", true), ("node-1.stranger.example", false)] {
-        let chain = [CertBuilder::v3(name, "public").sign(&TestKey::new(), &fixture.public_key)];
-        let claims = PeerClaims {
-            member_id: name.strip_prefix("node-"),
-            hosts: &[],
-        };
-        let verdict = context.verify_claims(&chain, PeerRole::Server, &claims, NOW);
-        assert_eq!(verdict.is_ok(), is_accepted, "{name}");
-    }
-}
-
+/// Tests that replace the operating system's store, each in a process of its own.
 #[cfg(feature = "system-roots")]
-#[test]
-fn reload_from_bundle_to_auto_adds_no_roots() {
+mod native_store {
     use phalanx_test_support::{assert_child_passes, child_test, is_child_test};
 
-    let fixture = SystemRootsFixture::new();
-    if !is_child_test() {
-        let native_roots = fixture.directory.path().join("roots.pem");
-        return assert_child_passes(child_test(&[]).env("SSL_CERT_FILE", native_roots));
+    use super::*;
+
+    /// A node whose certificate comes from an intermediate below `root`.
+    struct StoreFixture {
+        own_key: TestKey,
+        root_key: TestKey,
+        own: CertificateDer<'static>,
+        int: CertificateDer<'static>,
+        root: CertificateDer<'static>,
+        /// A root that has nothing to do with the node's certificate.
+        unrelated: CertificateDer<'static>,
     }
-    let hosts = ["node1.example.com"];
-    let (context, _) = fixture.load(fixture.bundle(), &hosts).unwrap();
-    let auto = fixture.inputs(SystemRoots::Auto, &hosts, PeerIdentityConfig::default());
-    let (context, warnings) = context.reload(&auto, NOW).unwrap();
-    assert_eq!(
-        context.anchor_count(),
-        1,
-        "only the node's own certificate should be trusted"
-    );
-    assert!(
-        warnings.contains(&TlsWarning::SystemRootsDeferred),
-        "{warnings:?}"
-    );
+
+    impl StoreFixture {
+        /// Reruns the test in a child process, and only returns the fixture there.
+        fn in_child() -> Option<Self> {
+            if !is_child_test() {
+                let store = tempfile::NamedTempFile::new().unwrap();
+                let mut child = child_test(&[]);
+                child.env("SSL_CERT_FILE", store.path());
+                assert_child_passes(child.env_remove("SSL_CERT_DIR"));
+                return None;
+            }
+            let [own_key, int_key, root_key] = [(); 3].map(|()| TestKey::new());
+            Some(Self {
+                own: CertBuilder::v3("own", "int").sign(&own_key, &int_key),
+                int: CertBuilder::ca("int", "root").sign(&int_key, &root_key),
+                root: CertBuilder::ca("root", "root").self_signed(&root_key),
+                unrelated: CertBuilder::ca("other", "other").self_signed(&TestKey::new()),
+                own_key,
+                root_key,
+            })
+        }
+
+        fn inputs(&self, chain: &[&CertificateDer<'_>]) -> TlsInputs {
+            TlsInputs::new(Credentials::pem(chain_file(chain), self.own_key.pem()))
+        }
+    }
+
+    fn set_store(roots: &[&CertificateDer<'_>]) {
+        let file = std::env::var_os("SSL_CERT_FILE").unwrap();
+        fs::write(file, chain_file(roots)).unwrap();
+    }
+
+    fn uses_roots(warnings: &[TlsWarning]) -> bool {
+        let mut warnings = warnings.iter();
+        warnings.any(|warning| matches!(warning, TlsWarning::SystemRootsUsed { .. }))
+    }
+
+    #[test]
+    fn auto_needs_roots_to_vouch_for_node() {
+        let Some(setup) = StoreFixture::in_child() else {
+            return;
+        };
+        let (own, int, root, unrelated) = (&setup.own, &setup.int, &setup.root, &setup.unrelated);
+        let namesake = CertBuilder::ca("root", "root").self_signed(&TestKey::new());
+        let expired = CertBuilder::ca("root", "root")
+            .valid_until("250601000000Z")
+            .self_signed(&setup.root_key);
+        let unverifiable = CertBuilder::ca("old", "old").sign(&TestKey::new(), &TestKey::new());
+        let sibling = CertBuilder::ca("sibling", "root").sign(&TestKey::new(), &setup.root_key);
+        for (case, chain, store, expected) in [
+            ("fullchain.pem", &[own, int][..], &[root][..], true),
+            ("a lone leaf from a system CA", &[own], &[int], true),
+            ("a private lone leaf", &[own], &[unrelated], false),
+            ("a missing intermediate", &[own], &[root], false),
+            ("a private intermediate", &[own, int], &[unrelated], false),
+            ("someone else's CA", &[own, &sibling], &[root], false),
+            ("a root's namesake", &[own, int], &[&namesake], false),
+            ("an expired root", &[own, int], &[&expired], false),
+            ("the leaf in the store", &[own], &[own], false),
+            ("an empty store", &[own, int], &[], false),
+            ("its own root", &[own, int, root], &[root], false),
+            ("another root", &[own, int, unrelated], &[root], false),
+            ("an old root", &[own, int, &unverifiable], &[root], false),
+        ] {
+            set_store(store);
+            let (context, warnings) = TlsContext::load(&setup.inputs(chain), NOW).unwrap();
+            assert_eq!(context.anchor_count() > chain.len(), expected, "{case}");
+            assert_eq!(uses_roots(&warnings), expected, "{case}");
+        }
+    }
+
+    #[test]
+    fn reload_never_turns_auto_on() {
+        let Some(setup) = StoreFixture::in_child() else {
+            return;
+        };
+        set_store(&[&setup.root]);
+        let rootless = setup.inputs(&[&setup.own, &setup.int]);
+        let rooted = setup.inputs(&[&setup.own, &setup.int, &setup.root]);
+        let (context, _) = TlsContext::load(&rootless, NOW).unwrap();
+        let (context, warnings) = context.reload(&rootless, NOW).unwrap();
+        assert!(uses_roots(&warnings), "a plain reload should keep them");
+        let (context, warnings) = context.reload(&rooted, NOW).unwrap();
+        assert!(!uses_roots(&warnings), "a listed root should replace them");
+        let (context, _) = context.reload(&rootless, NOW).unwrap();
+        assert_eq!(context.anchor_count(), 2);
+
+        let mut bundle = rootless.clone();
+        let file = std::env::var_os("SSL_CERT_FILE").unwrap();
+        bundle.config.system_roots = SystemRoots::Bundle(file.into());
+        let (context, _) = TlsContext::load(&bundle, NOW).unwrap();
+        let (context, _) = context.reload(&rootless, NOW).unwrap();
+        assert_eq!(context.anchor_count(), 2);
+    }
+
+    /// Turning the roots off instead would last until the next restart.
+    #[test]
+    fn reload_fails_while_store_is_empty() {
+        let Some(setup) = StoreFixture::in_child() else {
+            return;
+        };
+        set_store(&[&setup.root]);
+        let inputs = setup.inputs(&[&setup.own, &setup.int]);
+        let (context, _) = TlsContext::load(&inputs, NOW).unwrap();
+        set_store(&[]);
+        let error = context.reload(&inputs, NOW).unwrap_err();
+        assert_eq!(error.reason(), "no-system-roots");
+    }
+
+    #[test]
+    fn listed_system_ca_causes_warning() {
+        let Some(setup) = StoreFixture::in_child() else {
+            return;
+        };
+        let (own, int, root, unrelated) = (&setup.own, &setup.int, &setup.root, &setup.unrelated);
+        let warned = |chain: &[&CertificateDer<'_>]| {
+            let (_, warnings) = TlsContext::load(&setup.inputs(chain), NOW).unwrap();
+            warnings.into_iter().find_map(|warning| match warning {
+                TlsWarning::PubliclySignedAnchors { authorities, .. } => Some(authorities.concat()),
+                _ => None,
+            })
+        };
+        set_store(&[root]);
+        assert_eq!(warned(&[own, int]).unwrap(), "CN=int (chain file)");
+        assert_eq!(warned(&[own, unrelated]), None);
+        set_store(&[unrelated]);
+        let bundle = warned(&[own, int, root, unrelated]);
+        assert_eq!(bundle.unwrap(), "CN=other (chain file)");
+    }
 }

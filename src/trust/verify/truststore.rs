@@ -28,8 +28,6 @@ pub(crate) struct Truststore {
     /// The only peer certificates that previous anchors still vouch for.
     retained: Arc<BTreeSet<Fingerprint>>,
     identity: IdentityRules,
-    /// Unless there are identity rules, a publicly trusted certificate must cover one of these
-    /// hosts.
     contact_hosts: Vec<ServerName<'static>>,
     revocations: RevocationList,
     /// Set if the nodes in this process share a cache.
@@ -214,10 +212,10 @@ impl Truststore {
             .filter(move |anchor| anchor.certificate.der() == der)
     }
 
-    /// Returns whether the certificate's subjectAltName covers a contact point's host.
-    pub(crate) fn has_contact_point_host(&self, der: &CertificateDer<'static>) -> bool {
-        let names = CertNames::of(der);
+    /// Returns whether `names` cover a contact point's host, or the host in a `dns` or `ip` rule.
+    pub(crate) fn lists_host(&self, names: &CertNames, member_id: Option<&str>) -> bool {
         self.contact_hosts.iter().any(|host| names.has_host(host))
+            || self.identity.lists_host(names, member_id)
     }
 }
 

@@ -137,19 +137,12 @@ impl CertCase {
     }
 
     /// Returns the verifier's identity rules.
-    ///
-    /// System roots sign certificates for anybody. A verifier that trusts a system root therefore
-    /// needs either an identity rule or a contact point that the certificate names. One test case
-    /// has neither, and is given a rule that matches its certificate.
     pub(crate) fn identity(&self) -> PeerIdentityConfig {
         let mut rules = PeerIdentityConfig::default();
         rules.common_name = self.identity.cn.clone();
         rules.dns = self.identity.dns.clone();
         rules.ip = self.identity.ip.clone();
         rules.uri = self.identity.uri.clone();
-        if self.system_roots.is_some() && rules == PeerIdentityConfig::default() {
-            rules.common_name = vec!["node[A-C]".to_owned()];
-        }
         rules
     }
 

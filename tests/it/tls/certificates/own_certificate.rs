@@ -115,8 +115,6 @@ fn node_objects_whenever_peers_refuse_its_certificate() {
 const fn is_refusal(warning: &TlsWarning) -> bool {
     matches!(
         warning,
-        TlsWarning::OwnCertificatePubliclyTrusted { .. }
-            | TlsWarning::OwnCertificateRefused { .. }
-            | TlsWarning::OwnIssuerNotListed { .. }
+        TlsWarning::OwnCertificateRefused { .. } | TlsWarning::OwnIssuerNotListed { .. }
     )
 }
