@@ -81,9 +81,9 @@ impl Lifecycle {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Role {
-    /// A node configured under `zeebe.broker`.
+    /// A node configured under `zeebe.broker`, which is expected to come back if it dies.
     Broker,
-    /// A node configured under `zeebe.gateway`.
+    /// A disposable node configured under `zeebe.gateway`.
     Gateway,
 }
 
