@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use super::escape;
 use phalanx_common::{ErrorChain, Remedy};
 use phalanx_config::schema::SettingKey;
 use phalanx_config::{ConfigError, Diagnostic};
@@ -51,7 +52,7 @@ impl ErrorReport {
         }
     }
 
-    /// Formats the report for a terminal.
+    /// Formats the report for a terminal, escaping whatever it quotes from a file.
     pub(crate) fn render(&self) -> String {
         let mut text = format!("error: {}", self.cause);
         for (label, hint) in [("help", &self.help), ("note", &self.note)] {
@@ -59,7 +60,7 @@ impl ErrorReport {
                 text += &format!("\n  {label}: {hint}");
             }
         }
-        text
+        escape::lines(&text, "\n")
     }
 }
 

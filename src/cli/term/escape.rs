@@ -7,34 +7,23 @@ use std::mem;
 
 use serde_json::Value;
 
-/// Escapes `text` onto a single line, using sequences such as `\n` and `\u{1b}`.
-pub(crate) fn line(text: &str) -> String {
-    let mut escaped = String::with_capacity(text.len());
-    for character in text.chars() {
-        if is_control(character) {
-            escaped.extend(character.escape_default());
-        } else {
-            escaped.push(character);
-        }
-    }
-    escaped
-}
+use phalanx_common::{escape_line, needs_escaping};
 
 /// Escapes each line of `text` and joins them with `separator`.
 pub(crate) fn lines(text: &str, separator: &str) -> String {
-    let lines: Vec<String> = text.split('\n').map(line).collect();
+    let lines: Vec<String> = text.split('\n').map(escape_line).collect();
     lines.join(separator)
 }
 
-/// Applies [`line()`] to all strings and keys in `value`.
+/// Applies [`escape_line`] to all strings and keys in `value`.
 pub(crate) fn strings(value: &mut Value) {
     match value {
-        Value::String(text) => *text = line(text),
+        Value::String(text) => *text = escape_line(text),
         Value::Array(elements) => elements.iter_mut().for_each(strings),
         Value::Object(entries) => {
             for (key, mut value) in mem::take(entries) {
                 strings(&mut value);
-                entries.insert(line(&key), value);
+                entries.insert(escape_line(&key), value);
             }
         }
         Value::Null | Value::Bool(_) | Value::Number(_) => {}
@@ -49,22 +38,13 @@ pub(crate) fn strings(value: &mut Value) {
 pub(crate) fn json(json: &str) -> String {
     let mut escaped = String::with_capacity(json.len());
     for character in json.chars() {
-        if character >= ' ' && is_control(character) {
+        if character >= ' ' && needs_escaping(character) {
             escaped += &format!("\\u{:04x}", u32::from(character));
         } else {
             escaped.push(character);
         }
     }
     escaped
-}
-
-/// Returns true for C0, DEL, C1, the line and paragraph separators, and bidirectional controls.
-fn is_control(character: char) -> bool {
-    character.is_control()
-        || matches!(
-            character,
-            '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}'
-        )
 }
 
 #[cfg(test)]
@@ -88,7 +68,7 @@ mod tests {
         let value = json!({ MALICIOUS: [MALICIOUS, "\\\u{9b}"] });
         let text = json(&serde_json::to_string_pretty(&value).unwrap());
         assert!(
-            !text.replace('\n', "").contains(is_control),
+            !text.replace('\n', "").contains(needs_escaping),
             "unescaped: {text:?}"
         );
         assert_eq!(serde_json::from_str::<Value>(&text).unwrap(), value);

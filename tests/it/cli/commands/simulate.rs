@@ -169,6 +169,18 @@ fn failing_scenario_is_shrunk_and_replayable() {
 }
 
 #[test]
+fn scenario_errors_escape_control_characters() {
+    let dir = TempDir::new().unwrap();
+    let text = FAILING_SCENARIO.replace("name: planted", r#"name: "\e[2J\u202e""#);
+    fs::write(dir.path().join("planted.yaml"), text).unwrap();
+    let stderr = simulate(dir.path(), &["planted.yaml"]).stderr;
+    assert!(
+        stderr.contains(r"name \u{1b}[2J\u{202e} must"),
+        "{stderr:?}"
+    );
+}
+
+#[test]
 fn invalid_scenario_error_has_file_and_line() {
     let dir = TempDir::new().unwrap();
     let text = FAILING_SCENARIO.replace("crash: n4", "crsh: n4");
