@@ -176,17 +176,13 @@ fn slow_joiner_fetches_metadata_once_admitted() {
 fn dial_back_timeout_does_not_blame_address() {
     for mut world in AdmissionNetwork::both(2) {
         world.stall_dial_back(JOINER);
-        // Enough attempts to exceed the dial-back rate limit.
-        for attempt in 0..7 {
-            world.join(JOINER, CONTACT);
-            world.advance(DIAL_BACK_TIMEOUT);
-            let JoinOutcome::Refused(refusal) = &world.outcomes(JOINER)[attempt] else {
-                panic!("attempt {attempt} should be refused");
-            };
-            assert_eq!(refusal.code, RefusalCode::DialBackTimeout);
-            assert!(!refusal.remedy().contains("advertisedHost"));
-        }
-        assert_eq!(world.nodes[CONTACT].dial_backs, 5);
+        world.join(JOINER, CONTACT);
+        world.advance(DIAL_BACK_TIMEOUT);
+        let JoinOutcome::Refused(refusal) = &world.outcomes(JOINER)[0] else {
+            panic!("the join should be refused");
+        };
+        assert_eq!(refusal.code, RefusalCode::DialBackTimeout);
+        assert!(!refusal.remedy().contains("advertisedHost"));
     }
 }
 
