@@ -148,18 +148,18 @@ codes! {
     /// Only one side is configured with a join token.
     TokenRequired = 39 permanent,
     /// The connection was closed because it was idle or had been replaced.
-    ConnectionClosed = 40 transient,
+    ConnectionClosed = 41 transient,
     /// The member id belongs to a node with a different key, which is still considered live.
-    IdNotFreeYet = 41 transient,
+    IdNotFreeYet = 42 transient,
     /// The certificate's key, or the key of a CA in its chain, has been revoked.
-    CertificateRevoked = 42 permanent,
+    CertificateRevoked = 43 permanent,
     /// The certificate isn't trusted, but its owner is about to switch to one that is.
-    CertificateOutdated = 43 transient,
+    CertificateOutdated = 44 transient,
     /// The member was built without the `messaging` feature, so it accepts no messages or streams.
-    MessagingDisabled = 44 permanent,
+    MessagingDisabled = 45 permanent,
     /// The contact point timed out connecting back to the joining node. Either node may be
     /// overloaded, or packets to the advertised address are being dropped.
-    DialBackTimeout = 45 transient,
+    DialBackTimeout = 46 transient,
 }
 
 /// Human-readable formats use the code's name, and binary formats use its number.
