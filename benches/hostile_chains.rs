@@ -91,7 +91,7 @@ fn measure(node: &TlsContext, chain: &[CertificateDer<'_>]) -> (Duration, &'stat
         #[expect(clippy::disallowed_methods, reason = "a benchmark measures real time")]
         let start = Instant::now();
         let result = black_box(node.verify_tls_chain(chain, PeerRole::Server, NOW));
-        let outcome = result.map_or_else(|refusal| refusal.error.reason(), |_| "accepted");
+        let outcome = result.map_or_else(|refusal| refusal.error.reason(), |()| "accepted");
         (start.elapsed(), outcome)
     };
     (0..ROUNDS)

@@ -9,7 +9,6 @@ use crate::verify::error::VerifyError;
 use crate::verify::identity::PeerClaims;
 use crate::verify::path::verify;
 use crate::verify::truststore::{Truststore, check_v3_ca};
-use crate::verify::verified_peer::VerifiedPeer;
 use crate::x509::certificate::ParsedCertificate;
 use crate::x509::peer_role::PeerRole;
 use phalanx_common::Timestamp;
@@ -81,13 +80,13 @@ pub(crate) fn verify_tls_chain(
     role: PeerRole,
     hosts: &[String],
     now: Timestamp,
-) -> Result<VerifiedPeer, CertRefusal> {
+) -> Result<(), CertRefusal> {
     let claims = PeerClaims {
         member_id: None,
         hosts,
     };
     match verify(truststore, chain, role, &claims, now) {
-        Ok(verified) => Ok(verified.peer),
+        Ok(_) => Ok(()),
         Err(error) => Err(CertRefusal {
             error,
             is_outdated: would_trust_next(truststore, chain, role, now),
