@@ -173,7 +173,7 @@ fn common_name_rule_needs_listed_ca() {
 }
 
 #[test]
-fn reloaded_contact_points_replace_listed_hosts() {
+fn reloaded_contact_hosts_replace_previous_ones() {
     let setup = SystemRootsFixture::new();
     let [first, second] = ["a.example", "b.example"].map(|host| setup.leaf(Some(dns_name(host))));
     let (context, _) = setup.load(setup.bundle(), &["a.example"]).unwrap();

@@ -176,9 +176,9 @@ fn changed_tls_settings_need_a_restart() {
     assert_eq!(effective("network.security.clientAuth"), "none");
 }
 
-/// A certificate that only the system's roots vouch for must name a listed host.
+/// A certificate that only the system's roots vouch for must name a host that was listed at startup.
 #[test]
-fn reloaded_contact_points_list_their_hosts() {
+fn reloaded_contact_points_leave_listed_hosts_unchanged() {
     let fixture = BrokerFixture::new(2);
     let write = |name: &str, text: &str| fs::write(fixture.directory().join(name), text).unwrap();
     let (company, public) = (TestCa::new("company"), TestCa::new("public"));
@@ -203,18 +203,25 @@ fn reloaded_contact_points_list_their_hosts() {
         );
         write("broker.yaml", &settings);
     };
-    configure("127.0.0.1");
     let mut variables = fixture.variables(0, &security[0], &[]);
     variables.retain(|(name, _)| !name.ends_with("INITIALCONTACTPOINTS"));
     variables.push(("SSL_CERT_FILE", "system.pem".to_owned()));
-    let broker = fixture.start_with_args(0, &variables, &["--config", "broker.yaml"]);
-    wait_for_view(&[&broker], &alive([0]));
+    let start_and_reload = |at_startup: &str, afterwards: &str| {
+        configure(at_startup);
+        let broker = fixture.start_with_args(0, &variables, &["--config", "broker.yaml"]);
+        wait_for_view(&[&broker], &alive([0]));
+        configure(afterwards);
+        let (code, _, err) = reload(&fixture, &[]);
+        assert_eq!(code, Some(0), "{err}");
+        broker
+    };
+
+    let broker = start_and_reload("127.0.0.1", "localhost");
     let mut refused = fixture.start_with(1, &security[1], &[0]);
     assert_eq!(refused.wait().code(), Some(4));
+    drop(broker);
 
-    configure("localhost");
-    let (code, _, err) = reload(&fixture, &[]);
-    assert_eq!(code, Some(0), "{err}");
+    let broker = start_and_reload("localhost", "127.0.0.1");
     let admitted = fixture.start_with(1, &security[1], &[0]);
     wait_for_view(&[&broker, &admitted], &alive(0..2));
 }
