@@ -29,8 +29,7 @@ pub enum SystemRoots {
     /// its files list no root.
     ///
     /// This lets nodes accept each other although their certificates come from different
-    /// intermediates of one public CA. A reload never turns the roots on, and turns them off if it
-    /// finds a root in the files.
+    /// intermediates of one public CA. A reload doesn't change the decision.
     #[default]
     Auto,
     /// Use the CAs in this PEM file in place of the system roots.
@@ -48,7 +47,10 @@ pub enum SystemRoots {
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum LoadPhase {
     Startup,
-    Reload { uses_native_roots: bool },
+    /// Carries over what [`SystemRoots::Auto`] decided at startup.
+    Reload {
+        auto_uses_roots: bool,
+    },
 }
 
 impl SystemRoots {
@@ -70,14 +72,12 @@ impl SystemRoots {
             }
             (Self::Off, _) => Ok(Vec::new()),
             (Self::On, _) => read_store(),
-            (Self::Auto, _) if listed.iter().any(is_root) => Ok(Vec::new()),
+            (Self::Auto, LoadPhase::Startup) if listed.iter().any(is_root) => Ok(Vec::new()),
             (Self::Auto, LoadPhase::Startup) => match read_store() {
                 Ok(roots) if vouch_for_own(&roots, listed, now) => Ok(roots),
                 _ => Ok(Vec::new()),
             },
-            (Self::Auto, LoadPhase::Reload { uses_native_roots }) if uses_native_roots => {
-                read_store()
-            }
+            (Self::Auto, LoadPhase::Reload { auto_uses_roots }) if auto_uses_roots => read_store(),
             (Self::Auto, LoadPhase::Reload { .. }) => Ok(Vec::new()),
         }
     }

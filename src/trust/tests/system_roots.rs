@@ -326,7 +326,7 @@ mod native_store {
     }
 
     #[test]
-    fn reload_never_turns_auto_on() {
+    fn reload_keeps_decision_of_auto() {
         let Some(setup) = StoreFixture::in_child() else {
             return;
         };
@@ -336,8 +336,13 @@ mod native_store {
         let (context, _) = TlsContext::load(&rootless, NOW).unwrap();
         let (context, warnings) = context.reload(&rootless, NOW).unwrap();
         assert!(uses_roots(&warnings), "a plain reload should keep them");
-        let (context, warnings) = context.reload(&rooted, NOW).unwrap();
-        assert!(!uses_roots(&warnings), "a listed root should replace them");
+        let (_, warnings) = context.reload(&rooted, NOW).unwrap();
+        assert!(
+            uses_roots(&warnings),
+            "a newly listed root should keep them"
+        );
+
+        let (context, _) = TlsContext::load(&rooted, NOW).unwrap();
         let (context, _) = context.reload(&rootless, NOW).unwrap();
         assert_eq!(context.anchor_count(), 2);
 

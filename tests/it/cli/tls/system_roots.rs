@@ -5,9 +5,7 @@ use std::fs;
 use phalanx_test_support::TestCa;
 use rcgen::CertificateParams;
 
-use crate::cli::fixture::{
-    BrokerFixture, BrokerProcess, BrokerSecurity, alive, all_but, wait_for_view,
-};
+use crate::cli::fixture::{BrokerFixture, BrokerProcess, BrokerSecurity, alive, wait_for_view};
 use crate::tls::openssl_recipes::NodeCertFiles;
 
 /// Starts a broker from the files `ID.pem` and `ID.key`, with `system.pem` as the system's store.
@@ -144,17 +142,4 @@ fn reloaded_chain_never_enables_system_roots() {
     reload(&["--no-overlap"]);
     let admitted = start(1);
     wait_for_view(&[&broker, &admitted], &alive(0..2));
-
-    // Listing a root disables the system roots, although the overlap still trusts them.
-    // Omitting it again must not enable them.
-    for chain in [&(vouched.leaf.clone() + &company.pem()), &vouched.leaf] {
-        write("0.pem", chain);
-        reload(&[]);
-    }
-    drop(admitted);
-    wait_for_view(&[&broker], &all_but([0], 1, "dead"));
-    reload(&["--no-overlap"]);
-    let refusals = broker.refusals("UnknownIssuer");
-    let _refused = start(1);
-    broker.wait_for_refusals("UnknownIssuer", refusals + 1);
 }
