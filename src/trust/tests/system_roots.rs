@@ -189,6 +189,19 @@ fn reloaded_contact_hosts_replace_previous_ones() {
 }
 
 #[test]
+fn removed_ca_retains_members_despite_system_copy() {
+    let setup = SystemRootsFixture::new();
+    let (member, newcomer) = (setup.leaf(None), setup.leaf(None));
+    let mut inputs = setup.inputs(setup.bundle(), &[], PeerIdentityConfig::default());
+    let (unlisted, _) = TlsContext::load(&inputs, NOW).unwrap();
+    inputs.config.trusted_certificates = Some(setup.directory.path().join("roots.pem"));
+    let (listed, _) = TlsContext::load(&inputs, NOW).unwrap();
+    let both = unlisted.with_previous(&listed, [Fingerprint::of(&member)]);
+    assert_accepted(&both, &[&member]);
+    assert_refused(&both, &[&newcomer], "name-mismatch");
+}
+
+#[test]
 fn disabled_system_roots_are_not_loaded() {
     let setup = SystemRootsFixture::new();
     let (context, warnings) = setup.load(SystemRoots::Off, &["node1"]).unwrap();

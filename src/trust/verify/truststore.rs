@@ -160,7 +160,11 @@ impl Truststore {
         let mut both = self.clone();
         Arc::make_mut(&mut both.retained).extend(retained);
         for anchor in &previous.anchors {
-            if both.find_by_der(anchor.certificate.der()).next().is_none() {
+            // A system root only vouches for listed hosts, so it can't stand in for a listed CA.
+            let stands_in = |other: &TrustedCertificate| {
+                other.origin != AnchorOrigin::SystemRoots || other.origin == anchor.origin
+            };
+            if !both.find_by_der(anchor.certificate.der()).any(stands_in) {
                 both.anchors.push(TrustedCertificate {
                     is_previous: true,
                     ..anchor.clone()
