@@ -211,9 +211,8 @@ fn own_publicly_trusted_certificate_causes_warning() {
     let [warning] = &warnings(&["10.0.0.1"])[..] else {
         panic!("there should be exactly one warning");
     };
-    let remedy = "add its host to peerIdentity.dns, or add the certificate itself to \
-                  trustedCertificatesPath";
-    assert!(warning.to_string().ends_with(remedy), "{warning}");
+    let remedy = "belongs to a member, add the certificate itself to trustedCertificatesPath";
+    assert!(warning.to_string().contains(remedy), "{warning}");
     assert_eq!(warnings(&["node-0.example"]), []);
 }
 

@@ -164,8 +164,8 @@ fn common_name_rule_needs_listed_ca() {
     let mut inputs = setup.inputs(setup.bundle(), &[], identity);
     let (context, _) = TlsContext::load(&inputs, NOW).unwrap();
     let error = assert_refused(&context, &[&worker], "name-mismatch");
-    let remedy = "add its host to peerIdentity.dns, or add your own CA to trustedCertificatesPath";
-    assert!(error.to_string().ends_with(remedy), "{error}");
+    let remedy = "belongs to a member, add your own CA to trustedCertificatesPath";
+    assert!(error.to_string().contains(remedy), "{error}");
 
     inputs.config.trusted_certificates = Some(setup.directory.path().join("roots.pem"));
     let (context, _) = TlsContext::load(&inputs, NOW).unwrap();
