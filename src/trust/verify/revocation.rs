@@ -11,8 +11,8 @@
 //! A hash inside a comment is also an error, as it was probably appended to a file with no trailing
 //! newline. Commenting out a whole entry is allowed.
 //!
-//! On a running node, a key stays revoked until its line is commented out. An emptied, truncated or
-//! outdated file merely lacks the line, so it can't readmit anyone.
+//! On a running node, a key stays revoked until its line is commented out. An emptied or truncated
+//! file merely lacks the line, so it can't readmit anyone.
 
 use std::collections::BTreeMap;
 use std::path::{self, Path, PathBuf};
