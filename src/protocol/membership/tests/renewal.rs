@@ -66,3 +66,29 @@ fn one_objection_delays_renewal_until_deadline() {
     let step = node.identities.renew(&mut node.context, None);
     assert!(matches!(step, RenewalStep::Present(_)));
 }
+
+#[test]
+fn approval_lasts_until_member_objects() {
+    let mut node = polling_node();
+    let objection = || {
+        let failure = PeerCheckFailure::new(RefusalCode::UnknownIssuer, "");
+        ChainVerdict::Rejected(failure)
+    };
+    for (verdict, approvals) in [
+        (ChainVerdict::Trusted, 1),
+        (ChainVerdict::NoReply(RefusalCode::Unreachable), 1),
+        (objection(), 0),
+    ] {
+        let verdicts = BTreeMap::from([
+            (MemberId::new("2").unwrap(), verdict),
+            (MemberId::new("3").unwrap(), objection()),
+        ]);
+        node.identities.renew(&mut node.context, Some(verdicts));
+        let pending = node.certificates().pending().unwrap();
+        assert_eq!(pending.allowed_by.len(), approvals);
+
+        node.context.now += Duration::from_secs(100);
+        let step = node.identities.renew(&mut node.context, None);
+        assert!(matches!(step, RenewalStep::Poll(..)));
+    }
+}
