@@ -130,10 +130,7 @@ fn retrying_joiner_logs_remedy_once() {
             .ok_or_else(|| outside.process.stderr())
     });
     let lines = lines();
-    assert!(
-        lines[0].contains("set security.enabled to the same"),
-        "{lines:?}"
-    );
+    assert!(lines[0].contains("remedy=\"enable TLS"), "{lines:?}");
     assert!(!lines[1].contains("remedy"), "{lines:?}");
     let log = outside.process.stderr();
     let mismatches = log.lines().filter(|line| line.contains("SecurityMismatch"));
