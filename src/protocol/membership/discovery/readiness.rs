@@ -21,7 +21,7 @@ pub(super) enum Readiness {
 }
 
 impl Readiness {
-    /// Records that the node has joined, or has nothing more to learn from its contact points.
+    /// Records that the node has found a member or that no contact point is responding.
     pub(super) const fn end_search(&mut self) {
         *self = match *self {
             Self::Searching => Self::Waiting,
