@@ -227,9 +227,11 @@ impl ResourceUsage {
         }
     }
 
-    /// Connections between members come and go, so allow one extra file per member.
+    /// A small cluster never closes redundant connections, such as those from simultaneous dials, so
+    /// allow one for each pair of members. It takes a file at both ends.
     fn is_within(self, limit: Self) -> bool {
-        self.files <= limit.files + MEMBERS && self.allocated_kib <= limit.allocated_kib + 1024
+        let redundant = MEMBERS * (MEMBERS - 1);
+        self.files <= limit.files + redundant && self.allocated_kib <= limit.allocated_kib + 1024
     }
 }
 
