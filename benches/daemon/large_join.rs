@@ -20,7 +20,7 @@ use phalanx_gossip::wire::hello::IdentityClaims;
 use phalanx_node::transport::signed_identity;
 use phalanx_node::{AdminHandle, Node, NodeBuilder, NodeConfig, membership_options, wall_clock};
 use phalanx_protocol::crypto::RngSeed;
-use phalanx_protocol::membership::{Membership, MembershipOutput, sign_identity};
+use phalanx_protocol::{Membership, MembershipOutput, sign_identity};
 use phalanx_trust::{DevCertificates, TlsContext, TlsInputs};
 use rand::{RngExt, SeedableRng};
 use rand_pcg::Pcg64;

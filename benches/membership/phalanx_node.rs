@@ -19,7 +19,7 @@ use phalanx_gossip::wire::hash::cluster_hash;
 use phalanx_gossip::wire::message::{GossipBody, GossipMessage, encode_message};
 use phalanx_gossip::wire::update::encode_record;
 use phalanx_protocol::crypto::GossipKeyPair;
-use phalanx_protocol::membership::{Membership, MembershipOutput, MembershipTimer, NextWakeup};
+use phalanx_protocol::{Membership, MembershipOutput, MembershipTimer, NextWakeup};
 use phalanx_simulation::{Network, NetworkOptions, plain_options};
 
 use super::rounds::time;

@@ -11,8 +11,8 @@ use crate::value::kind::is_wildcard;
 use phalanx_gossip::member::{MemberId, Role};
 use phalanx_node::transport::Transport;
 use phalanx_node::{JoinTokenSource, NodeConfig};
+use phalanx_protocol::VOTERS_MAX;
 use phalanx_protocol::crypto::JoinToken;
-use phalanx_protocol::membership::VOTERS_MAX;
 use phalanx_trust::{ClientAuth, Secret, TlsConfig};
 
 /// Warns if only the other role has been configured.

@@ -16,7 +16,7 @@ use crate::transport::handshake::BoxedStream;
 use phalanx_gossip::wire::frame::{FRAME_HEADER_LEN, FRAME_MAGIC, Frame, FrameHeader};
 use phalanx_gossip::wire::next_release::{self, FIELD, FRAME_KIND, PROTOCOLS};
 use phalanx_messages::wire::{HEADER_LEN, RemoteFailure, SessionFrame, SessionFrameHeader};
-use phalanx_protocol::membership::Membership;
+use phalanx_protocol::Membership;
 
 /// An extra field for a message connection's settings, using the reserved field number.
 const SETTING: [u8; 3] = [0xff, 1, 0xff];

@@ -8,7 +8,7 @@
 //! # Simulating the state machine
 //!
 //! A [`Network`] runs all of its nodes on one thread and carries their datagrams and connections.
-//! Each node uses the production [`Membership`](phalanx_protocol::membership::Membership) state
+//! Each node uses the production [`Membership`](phalanx_protocol::Membership) state
 //! machine. Tests can add latency and loss, crash, restart or pause nodes, and create partitions
 //! with [`FaultRule`]s.
 //!

@@ -17,7 +17,7 @@ use crate::responses::{
 };
 use phalanx_gossip::member::MemberId;
 use phalanx_node::AdminHandle;
-use phalanx_protocol::membership::ForgetError;
+use phalanx_protocol::ForgetError;
 
 pub(super) async fn list(State(context): State<Arc<AdminState>>) -> Json<Vec<MemberView>> {
     let admin = AdminHandle::new(&context.node);

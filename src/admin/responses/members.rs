@@ -14,7 +14,7 @@ use phalanx_gossip::swim::Member;
 use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_node::ConnectionInfo;
 use phalanx_node::transport::tls::parameters::TlsParameters;
-use phalanx_protocol::membership::{PeerProbeStats, QuorumCount, QuorumStatus};
+use phalanx_protocol::{PeerProbeStats, QuorumCount, QuorumStatus};
 
 /// A member as seen by the responding node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

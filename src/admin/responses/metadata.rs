@@ -6,7 +6,7 @@ use base64ct::{Base64, Encoding};
 use serde::{Deserialize, Serialize};
 
 use phalanx_gossip::member::MemberId;
-use phalanx_protocol::membership::MemberMetadata;
+use phalanx_protocol::MemberMetadata;
 
 /// A member's metadata. Each key appears in either `values` or `binary`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use phalanx_common::UtcDateTime;
 use phalanx_gossip::wire::refusal::RefusalCode;
-use phalanx_protocol::membership::{RefusalStats, UntrustedMember};
+use phalanx_protocol::{RefusalStats, UntrustedMember};
 
 /// A summary of all refusals with the same code.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -14,7 +14,7 @@ use crate::term::output::{OutputFormat, columns, print, print_json};
 use crate::term::terminal::{ProgressLine, clip, colour_by_state};
 use phalanx_admin::{MemberView, MetadataView, PeerConnectivityView, TopologyView};
 use phalanx_gossip::member::{MemberId, MemberState};
-use phalanx_protocol::membership::QuorumStatus;
+use phalanx_protocol::QuorumStatus;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// How many times to poll while the quorum status is unknown. Nodes probe the voters about once a

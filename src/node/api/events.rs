@@ -14,7 +14,7 @@ use tokio::sync::broadcast::error::{RecvError, TryRecvError};
 use crate::state::shared::NodeState;
 use phalanx_common::Timestamp;
 use phalanx_gossip::swim::Member;
-use phalanx_protocol::membership::Event;
+use phalanx_protocol::Event;
 
 /// An item yielded by an [`EventStream`].
 #[derive(Clone, Debug, Serialize)]
@@ -196,7 +196,7 @@ mod tests {
     use crate::{EVENTS_MAX, MessagingConfig, Node, NodeStopped, StopReason};
     use phalanx_gossip::member::{MemberId, Metadata, Role};
     use phalanx_protocol::crypto::RngSeed;
-    use phalanx_protocol::membership::{
+    use phalanx_protocol::{
         DialBackPolicy, LocalMemberConfig, Membership, MembershipOptions, SwimConfig,
     };
 
@@ -220,7 +220,7 @@ mod tests {
             ready_on_tls_mismatch: false,
             ready_members: 1,
             token: None,
-            expired_member: phalanx_protocol::membership::CertExpiryPolicy::Keep,
+            expired_member: phalanx_protocol::CertExpiryPolicy::Keep,
             trust_age_max: None,
             voters: Vec::new(),
             messaging: true,

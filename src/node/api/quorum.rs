@@ -7,7 +7,7 @@ use super::traced_wait;
 use crate::error::NodeStopped;
 use crate::state::command::DriverCommand;
 use crate::state::shared::{NodeStatus, wait_stopped};
-use phalanx_protocol::membership::{EnvironmentChange, Membership, QuorumStatus};
+use phalanx_protocol::{EnvironmentChange, Membership, QuorumStatus};
 
 impl Node {
     /// Returns whether this node has quorum, meaning that it is in contact with a majority of the
@@ -24,7 +24,7 @@ impl Node {
     /// # Examples
     ///
     /// ```
-    /// # mod phalanx { pub use phalanx_node::*; pub use phalanx_protocol::membership::QuorumStatus; }
+    /// # mod phalanx { pub use phalanx_node::*; pub use phalanx_protocol::QuorumStatus; }
     /// # async fn example(node: phalanx::Node) -> Result<(), Box<dyn std::error::Error>> {
     /// if node.quorum() == phalanx::QuorumStatus::Majority {
     ///     println!("this node may take the next step");
@@ -50,7 +50,7 @@ impl Node {
     /// Use this to start and stop work as quorum is gained and lost.
     ///
     /// ```no_run
-    /// # mod phalanx { pub use phalanx_node::*; pub use phalanx_protocol::membership::QuorumStatus; }
+    /// # mod phalanx { pub use phalanx_node::*; pub use phalanx_protocol::QuorumStatus; }
     /// # async fn example(node: phalanx::Node) -> Result<(), phalanx::NodeStopped> {
     /// use phalanx::QuorumStatus;
     ///

@@ -13,7 +13,7 @@ use super::tasks::TaskResult;
 use crate::state::command::{DriverCommand, InternalCommand};
 use crate::transport::link::LinkEvent;
 use crate::transport::udp::GossipSocket;
-use phalanx_protocol::membership::LinkId;
+use phalanx_protocol::LinkId;
 
 /// The order in which input sources are polled.
 ///

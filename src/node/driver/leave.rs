@@ -32,7 +32,7 @@ use crate::error::StopReason;
 use crate::state::barrier::{SilentMembers, poll_members};
 use crate::state::shared::NodeState;
 use phalanx_common::Timestamp;
-use phalanx_protocol::membership::{Membership, PropagationBarrier};
+use phalanx_protocol::{Membership, PropagationBarrier};
 
 /// How long members get to acknowledge the announcement, on top of the leave's timeout.
 const ANNOUNCE_TIMEOUT_MIN: Duration = Duration::from_millis(500);

@@ -14,7 +14,7 @@ use crate::transport::LeafHash;
 use crate::transport::message_link::{LinkEnd, MessageLink};
 use phalanx_gossip::member::MemberId;
 use phalanx_gossip::wire::refusal::RefusalCode;
-use phalanx_protocol::membership::{ConnectError, LinkId};
+use phalanx_protocol::{ConnectError, LinkId};
 
 #[derive(Debug)]
 pub(crate) struct MessageLayer;

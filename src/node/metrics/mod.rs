@@ -16,7 +16,7 @@ mod exposition;
 mod snapshot;
 mod table;
 
-use phalanx_protocol::membership::{RTT_BUCKET_BOUNDS, RttHistogram};
+use phalanx_protocol::{RTT_BUCKET_BOUNDS, RttHistogram};
 
 use crate::api::node::Node;
 pub use exposition::{CONTENT_TYPE, PrometheusCollector, text};

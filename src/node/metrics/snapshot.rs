@@ -10,7 +10,7 @@ use crate::security::expiry::CertificateStatus;
 use crate::telemetry::handshake_stats::HandshakeCount;
 use phalanx_gossip::member::ClusterOrigin;
 use phalanx_gossip::swim::Member;
-use phalanx_protocol::membership::{QuorumCount, RefusalStats};
+use phalanx_protocol::{QuorumCount, RefusalStats};
 
 /// A snapshot of everything that a node's metrics are computed from.
 #[derive(Debug)]

@@ -21,7 +21,7 @@ use tokio::sync::oneshot;
 
 use super::SocketOptions;
 use phalanx_common::Timestamp;
-use phalanx_protocol::membership::{Event, QuorumStatus};
+use phalanx_protocol::{Event, QuorumStatus};
 
 /// Everything a node needs from the operating system.
 pub trait NodeRuntime: fmt::Debug + Send + Sync {

@@ -14,7 +14,7 @@ use super::shared::NodeState;
 use crate::transport::dial_limit::DialLimit;
 use phalanx_gossip::member::MemberId;
 use phalanx_gossip::wire::refusal::RefusalCode;
-use phalanx_protocol::membership::{BarrierOutcome, PropagationBarrier};
+use phalanx_protocol::{BarrierOutcome, PropagationBarrier};
 
 /// How long to wait for a single reply. Also limits the wait for a member's last calls once the
 /// member has confirmed.

@@ -8,7 +8,7 @@ use parking_lot::{Mutex, MutexGuard};
 use crate::transport::Transport;
 use crate::transport::tls::parameters::TlsParameters;
 use phalanx_gossip::member::MemberId;
-use phalanx_protocol::membership::LinkId;
+use phalanx_protocol::LinkId;
 
 /// Describes an authenticated connection to another member.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -12,7 +12,7 @@ use crate::runtime::traits::NodeChange;
 use crate::telemetry::log_limiter::LogLimiter;
 use phalanx_common::Timestamp;
 use phalanx_gossip::member::MemberId;
-use phalanx_protocol::membership::{Event, Membership, QuorumStatus, QuorumTracker};
+use phalanx_protocol::{Event, Membership, QuorumStatus, QuorumTracker};
 
 /// How often to warn about members with a different voter list.
 const MISMATCH_WARNING_INTERVAL: Duration = Duration::from_secs(300);

@@ -12,7 +12,7 @@ use crate::runtime::clock::wall_clock;
 use crate::{AdminHandle, Node, NodeBuilder};
 use phalanx_gossip::member::{Generation, MemberRecord, MemberState};
 use phalanx_gossip::swim::Member;
-use phalanx_protocol::membership::{LiveView, SwimConfig};
+use phalanx_protocol::{LiveView, SwimConfig};
 use phalanx_test_support::{TestCa, TestCertificate};
 use phalanx_trust::{ClientAuth, Credentials, TlsContext, TlsInputs};
 

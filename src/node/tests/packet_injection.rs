@@ -20,8 +20,8 @@ use super::forged_datagrams::{DatagramForger, DatagramForgery};
 use crate::{AdminHandle, EventStream, Node, StreamItem};
 use phalanx_gossip::fault_injection::FaultSwitch;
 use phalanx_gossip::member::MemberId;
+use phalanx_protocol::Event;
 use phalanx_protocol::crypto::REPLAY_WINDOW_LEN;
-use phalanx_protocol::membership::Event;
 use phalanx_test_support::in_own_process;
 
 const SEED: u64 = 23;

@@ -12,7 +12,7 @@ use super::link::DetachedStream;
 use super::quic::QuicConnection;
 use phalanx_gossip::wire::hello::ConnectionSide;
 use phalanx_gossip::wire::refusal::RefusalCode;
-use phalanx_protocol::membership::{LinkId, PeerInfo};
+use phalanx_protocol::{LinkId, PeerInfo};
 
 /// An authenticated connection on its way to the layer.
 pub(crate) struct MessageLink {

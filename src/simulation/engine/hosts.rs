@@ -17,7 +17,7 @@ use phalanx_common::Timestamp;
 use phalanx_gossip::event::Event;
 use phalanx_gossip::member::MemberId;
 use phalanx_protocol::crypto::RngSeed;
-use phalanx_protocol::membership::{ContactPoint, Membership, MembershipOptions, SharedInterners};
+use phalanx_protocol::{ContactPoint, Membership, MembershipOptions, SharedInterners};
 use phalanx_trust::TlsContext;
 
 #[derive(Debug)]

@@ -7,7 +7,7 @@ use crate::engine::world::SimWorld;
 use crate::tests::fault_injection::{
     FaultHook, change_metadata_forever, drop_acks, drop_tcp_probes, hide_accusations,
 };
-use phalanx_protocol::membership::MembershipOutput;
+use phalanx_protocol::MembershipOutput;
 use phalanx_test_support::seeds;
 
 const FILE: &str = "halves.yaml";

@@ -10,7 +10,7 @@ use phalanx_common::Timestamp;
 use phalanx_gossip::event::{Event, Severity};
 use phalanx_gossip::member::{MemberState, MemberVersion};
 use phalanx_node::runtime::traits::{NodeChange, NodeControl};
-use phalanx_protocol::membership::QuorumStatus;
+use phalanx_protocol::QuorumStatus;
 
 /// The running nodes, keyed by host.
 #[derive(Debug, Default)]

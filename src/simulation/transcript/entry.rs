@@ -13,7 +13,7 @@ use phalanx_common::Timestamp;
 use phalanx_gossip::event::{DeathCause, Event};
 use phalanx_gossip::member::{MemberState, MemberVersion};
 use phalanx_gossip::wire::refusal::RefusalCode;
-use phalanx_protocol::membership::QuorumStatus;
+use phalanx_protocol::QuorumStatus;
 
 /// A single event in a run.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -7,7 +7,7 @@
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
-use phalanx_protocol::membership::AddressStatus::{self, Forwarded, Known, Unverified};
+use phalanx_protocol::AddressStatus::{self, Forwarded, Known, Unverified};
 
 /// IPv4 and IPv6 prefix lengths for a large pod network.
 pub(super) const NETWORK: (u32, u32) = (14, 48);

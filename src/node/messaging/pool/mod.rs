@@ -25,7 +25,7 @@ use phalanx_common::Timestamp;
 use phalanx_gossip::member::MemberId;
 use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_messages::{DeliveryStatus, MessageError};
-use phalanx_protocol::membership::{ConnectError, LinkId};
+use phalanx_protocol::{ConnectError, LinkId};
 
 /// How many times a call is retried if its connection closes before anything was sent.
 const RETRIES_MAX: u32 = 2;

@@ -24,7 +24,7 @@ use phalanx_common::Timestamp;
 use phalanx_gossip::member::MemberId;
 use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_messages::{DeliveryStatus, MessageError};
-use phalanx_protocol::membership::{ConnectError, LinkId, hedge_at};
+use phalanx_protocol::{ConnectError, LinkId, hedge_at};
 
 /// The maximum number of callers waiting for a connection to one member. Any more are refused with
 /// [`RefusalCode::Busy`].

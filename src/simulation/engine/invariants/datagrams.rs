@@ -7,7 +7,7 @@ use crate::engine::views::ObservedViews;
 use crate::model::nodes::NodeId;
 use crate::model::violation::{Invariant, InvariantFailure};
 use phalanx_gossip::swim::GossipBodyError;
-use phalanx_protocol::membership::DatagramError;
+use phalanx_protocol::DatagramError;
 
 pub(super) fn datagrams_respect_size_limit(
     len: usize,

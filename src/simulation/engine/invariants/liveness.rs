@@ -8,7 +8,7 @@ use crate::model::nodes::NodeId;
 use crate::model::violation::{Invariant, InvariantFailure};
 use crate::transcript::Transcript;
 use phalanx_gossip::member::{MemberState, MemberVersion};
-use phalanx_protocol::membership::{MemberMetadata, Membership};
+use phalanx_protocol::{MemberMetadata, Membership};
 
 /// The highest local health score that late acks alone can cause.
 const LATE_ACKS_SCORE_MAX: u32 = 2;

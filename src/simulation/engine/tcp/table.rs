@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use crate::engine::input::TcpSegment;
 use crate::model::nodes::NodeId;
 use crate::model::tcp::{TcpConnectionId, TcpEndpointId, TcpFlow, TcpTable};
-use phalanx_protocol::membership::LinkId;
+use phalanx_protocol::LinkId;
 
 #[derive(Debug, Default)]
 pub(crate) struct TcpConnections {

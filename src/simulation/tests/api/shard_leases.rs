@@ -15,7 +15,7 @@ use crate::tests::{TestResult, secs};
 use crate::{FaultEffect, FaultRule, Latency, Testbed, for_each_seed};
 use phalanx_gossip::member::MemberId;
 use phalanx_node::{Node, NodeStopped, Request, StartError};
-use phalanx_protocol::membership::{LiveMember, QuorumStatus};
+use phalanx_protocol::{LiveMember, QuorumStatus};
 use phalanx_test_support::seeds;
 
 const SHARDS: u8 = 12;

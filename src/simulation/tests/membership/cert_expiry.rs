@@ -6,7 +6,7 @@ use super::tls::{TestCa, cluster};
 use crate::{Network, NetworkOptions, NodeId, plain_options};
 use phalanx_gossip::member::MemberState;
 use phalanx_gossip::wire::refusal::RefusalCode;
-use phalanx_protocol::membership::*;
+use phalanx_protocol::*;
 
 /// How long the last node's certificate is valid.
 const CERT_LIFETIME: Duration = Duration::from_secs(60);

@@ -8,7 +8,7 @@ use crate::{
     FaultEffect, FaultRule, IpProtocol, LinkSet, Network, NetworkOptions, NodeId, PacketKind,
     plain_options,
 };
-use phalanx_protocol::membership::{ByzantineNode, Membership, SwimConfig};
+use phalanx_protocol::{ByzantineNode, Membership, SwimConfig};
 
 /// The cluster size for the large tests.
 const MEMBERS: u32 = 150;

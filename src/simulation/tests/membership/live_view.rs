@@ -2,7 +2,7 @@
 
 use crate::FaultRule;
 use crate::tests::*;
-use phalanx_protocol::membership::LiveView;
+use phalanx_protocol::LiveView;
 use phalanx_test_support::seeds;
 
 const SEEDS: u64 = 5;

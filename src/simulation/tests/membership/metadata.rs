@@ -5,7 +5,7 @@
 use crate::tests::*;
 use crate::{FaultRule, NodeTraffic, PacketKind};
 use phalanx_gossip::member::{METADATA_LEN_MAX, MemberId, Metadata, MetadataError};
-use phalanx_protocol::membership::{Event, LiveView, MemberMetadata, MembershipOptions};
+use phalanx_protocol::{Event, LiveView, MemberMetadata, MembershipOptions};
 
 fn cluster(count: u32) -> (Network, Vec<NodeId>) {
     cluster_with(count, |options| options.local.udp = true)

@@ -9,7 +9,7 @@ use tokio::time::{Instant, sleep, timeout};
 use crate::tests::{TestResult, secs};
 use crate::{Testbed, for_each_seed};
 use phalanx_node::{AdminHandle, Node, NodeBuilder};
-use phalanx_protocol::membership::QuorumStatus::{self, Majority, Minority, Unknown};
+use phalanx_protocol::QuorumStatus::{self, Majority, Minority, Unknown};
 use phalanx_test_support::seeds;
 
 /// How long a node may take to notice that it's isolated, plus one tick of the simulated clock.

@@ -9,7 +9,7 @@ use crate::tests::{secs, start_and_converge};
 use crate::{Network, NetworkOptions, NodeId, plain_options};
 use phalanx_common::Timestamp;
 use phalanx_gossip::member::MemberState;
-use phalanx_protocol::membership::MembershipOptions;
+use phalanx_protocol::MembershipOptions;
 use phalanx_trust::{PeerIdentityConfig, TlsContext, TlsPem};
 
 /// A CA that issues certificates to numbered nodes and builds their TLS contexts.

@@ -15,7 +15,7 @@ use crate::{
 };
 use phalanx_common::Timestamp;
 use phalanx_gossip::member::MemberState;
-use phalanx_protocol::membership::MembershipOptions;
+use phalanx_protocol::MembershipOptions;
 use phalanx_test_support::{TestCertificate, assert_doc_table, seeds};
 use phalanx_trust::{TlsContext, TlsPem};
 

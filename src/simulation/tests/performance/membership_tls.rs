@@ -12,7 +12,7 @@ use crate::{
 use phalanx_gossip::member::{IdentityDigest, MemberState};
 use phalanx_gossip::wire::datagram;
 use phalanx_gossip::wire::update::{SIGNATURE_LEN, encode_record};
-use phalanx_protocol::membership::SwimConfig;
+use phalanx_protocol::SwimConfig;
 
 /// Adds `count` nodes with TLS enabled, without starting them.
 fn nodes(count: u32, seed: u64) -> (Network, Vec<NodeId>) {

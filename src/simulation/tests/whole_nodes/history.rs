@@ -13,7 +13,7 @@ use super::setup::Activity;
 use crate::NodeId;
 use phalanx_gossip::member::Generation;
 use phalanx_messages::MessageError;
-use phalanx_protocol::membership::QuorumStatus;
+use phalanx_protocol::QuorumStatus;
 
 /// The timestamp for something that hasn't happened.
 pub(super) const NEVER: Duration = Duration::MAX;

@@ -10,7 +10,7 @@ use super::{Cluster, POLL_INTERVAL, TestResult, name};
 use crate::Testbed;
 use phalanx_gossip::member::MemberId;
 use phalanx_node::{IncomingStream, Messenger, Node};
-use phalanx_protocol::membership::QuorumStatus;
+use phalanx_protocol::QuorumStatus;
 
 /// How long the cluster may take to recover after the last fault.
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(15);

@@ -18,7 +18,7 @@ use crate::scenario::{FaultKind, FaultMix};
 use crate::{NodeId, Probability};
 use phalanx_node::DEFAULT_PORT;
 use phalanx_node::transport::Transport;
-use phalanx_protocol::membership::VOTERS_MAX;
+use phalanx_protocol::VOTERS_MAX;
 
 /// How many members serve as contact points in setups that don't list every member.
 const CONTACTS_MIN: u32 = 3;

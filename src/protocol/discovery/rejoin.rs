@@ -1,0 +1,251 @@
+//! Rejoins through a member's last known address.
+//!
+//! This happens after a death or partition, or when a member no longer recognises us. The join is
+//! abandoned if the address now belongs to another cluster (see
+//! [`ClusterOriginTracker`](crate::join::ClusterOriginTracker)).
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use rand::RngExt;
+
+use super::partition_healing::{BACKOFF_MAX, TLS_MISMATCH_BACKOFF_MAX};
+use super::{Discovery, DiscoveryStep};
+use crate::context::MembershipContext;
+use crate::identities::IdentityVerifier;
+use crate::join::{ClusterMatch, JoinOutcome, JoinReason, JoinTarget, LostMember};
+use crate::local_member::LocalNode;
+use crate::output::{Event, MembershipOutput};
+use crate::refusals;
+use phalanx_gossip::member::{ClusterOrigin, MemberId, MemberRecord};
+use phalanx_gossip::refusal::Refusal;
+use phalanx_gossip::wire::refusal::RefusalCode;
+
+// Redialing lost members.
+impl Discovery {
+    /// Returns the partition healing attempts that are due.
+    pub(crate) fn heal(&mut self, context: &mut MembershipContext) -> Vec<DiscoveryStep> {
+        let now = context.now;
+        let mut lost = self.healer.choose_early(now);
+        if self.healer.is_due(now, &mut context.rng) {
+            lost.extend(self.healer.choose_dead(now));
+        } else if lost.is_empty() {
+            return Vec::new();
+        }
+        let mut steps: Vec<_> = lost
+            .into_iter()
+            .flat_map(|(addr, lost)| self.find_lost_member(addr, lost))
+            .collect();
+        // Bootstrapping already resolves and dials the contact points while we're alone.
+        if self.bootstrap.is_running() {
+            return steps;
+        }
+        steps.extend(
+            self.healer
+                .choose_contact(context)
+                .map(DiscoveryStep::Resolve),
+        );
+        // Refresh a random contact point too, so the next attempt knows about any new addresses.
+        let points = self.bootstrap.points();
+        if !points.is_empty() {
+            let point = &points[context.rng.random_range(0..points.len())];
+            steps.push(DiscoveryStep::Resolve(point.clone()));
+        }
+        steps
+    }
+
+    /// Returns the steps to rejoin through a member that doesn't recognise us. It may have
+    /// restarted or been partitioned from us, or another node may have taken its address.
+    pub(crate) fn rejoin(
+        &self,
+        context: &MembershipContext,
+        identities: &IdentityVerifier,
+        id: &MemberId,
+        addr: SocketAddr,
+    ) -> Vec<DiscoveryStep> {
+        match context.swim.member(id.as_str()) {
+            Some(member) if !self.reused_addresses.contains_key(&addr) => {
+                self.find_lost_member(addr, lost_member(context, identities, member.record()))
+            }
+            _ => Vec::new(),
+        }
+    }
+
+    /// Returns the steps to join through a missing member's address. If a contact point last
+    /// resolved to that address, it is resolved again to see whether it still points there.
+    fn find_lost_member(&self, addr: SocketAddr, lost: LostMember) -> Vec<DiscoveryStep> {
+        let mut steps = vec![DiscoveryStep::Join(addr, JoinReason::LostMember(lost))];
+        let contact = self.healer.contact_at(addr).cloned();
+        steps.extend(contact.map(DiscoveryStep::Resolve));
+        steps
+    }
+
+    /// Decides whether to go ahead and join through the node that answered. Unless we reached it as
+    /// a contact point, it must belong to our cluster.
+    pub(crate) fn should_join(
+        &mut self,
+        context: &mut MembershipContext,
+        target: &JoinTarget,
+        cluster_match: ClusterMatch,
+    ) -> bool {
+        if target.reason == JoinReason::Contact {
+            self.bootstrap.record_response(target.addr);
+            return true;
+        }
+        if let ClusterMatch::Other(origin) = cluster_match {
+            self.handle_address_reused(context, target.addr, Some(origin));
+        }
+        cluster_match == ClusterMatch::Same
+    }
+
+    /// Counts a refusal, backs off from the address or gives it up if necessary, and reports the
+    /// refusal if it's news. `reason` is set if we were joining through that address.
+    pub(crate) fn handle_refusal(
+        &mut self,
+        context: &mut MembershipContext,
+        refusal: Refusal,
+        reason: Option<&JoinReason>,
+    ) {
+        let addr = refusal.peer;
+        context.refusals.count(context.now, &refusal);
+        if suggests_other_cluster(&refusal, reason) {
+            // A member's reassigned address has its own event.
+            if self.handle_address_reused(context, addr, None) {
+                return;
+            }
+        } else if let Some(max) = self.backoff_limit(refusal.code, reason) {
+            self.healer.back_off(context.now, addr, max);
+            if self.healer.refuses_again(addr) {
+                return;
+            }
+        }
+        if refusals::is_routine(refusal.code) {
+            return;
+        }
+        let outcome = JoinOutcome::from_refusal(refusal.clone(), Duration::ZERO);
+        let event = Event::Refused(refusal);
+        match (reason, outcome) {
+            // Only log the refusal, since `handle_join_ended` reports it as a failed join.
+            (Some(JoinReason::Contact), JoinOutcome::Refused(_)) => {
+                context.emit(MembershipOutput::SuppressedEvent(event));
+            }
+            _ => context.report(event),
+        }
+    }
+
+    /// Returns the maximum backoff after a refusal, or `None` if it doesn't call for one.
+    fn backoff_limit(&self, code: RefusalCode, reason: Option<&JoinReason>) -> Option<Duration> {
+        let is_tls_mismatch =
+            code == RefusalCode::SecurityMismatch && self.tls_mode_split.is_detected();
+        match reason? {
+            // Keep the backoff short, since the peer may be about to switch to our TLS mode.
+            JoinReason::Contact if is_tls_mismatch => Some(TLS_MISMATCH_BACKOFF_MAX),
+            // Until we've found a cluster, we depend on our contact points.
+            JoinReason::Contact if !self.has_known_peer => None,
+            JoinReason::AddressChange => None,
+            _ => code.is_permanent().then_some(BACKOFF_MAX),
+        }
+    }
+}
+
+// Keeping track of lost members' addresses.
+impl Discovery {
+    /// Remembers a dead member's address so we can redial it.
+    pub(crate) fn handle_dead(
+        &mut self,
+        context: &mut MembershipContext,
+        identities: &IdentityVerifier,
+        record: &MemberRecord,
+    ) {
+        if self.reused_addresses.remove(&record.addr).is_some() {
+            return;
+        }
+        let now = context.now;
+        let live = context.swim.view().live_len();
+        let lost = lost_member(context, identities, record);
+        let book = self.healer.address_book();
+        book.insert(now, lost, record.addr, live, &mut context.rng);
+    }
+
+    /// Stops using a member's address now that it belongs to another cluster. Returns `false` if it
+    /// wasn't a member's address.
+    fn handle_address_reused(
+        &mut self,
+        context: &mut MembershipContext,
+        addr: SocketAddr,
+        by: Option<ClusterOrigin>,
+    ) -> bool {
+        if self.reused_addresses.contains_key(&addr) {
+            return true;
+        }
+        let dead = self.healer.address_book().remove_addr(addr);
+        let live = context
+            .live()
+            .find(|member| member.record().addr == addr)
+            .map(|member| member.id().clone());
+        if let Some(member) = &live {
+            self.reused_addresses.insert(addr, member.clone());
+        }
+        let Some(member) = dead.or(live) else {
+            return false;
+        };
+        context.report(Event::address_taken(addr, member, by));
+        true
+    }
+
+    /// Stops redialing a member that has come back or left.
+    pub(crate) fn stop_redialing(&mut self, record: &MemberRecord) {
+        self.healer.address_book().remove(&record.id, record.addr);
+        self.healer.clear_backoff(Some(record.addr));
+        self.reused_addresses
+            .retain(|addr, id| *id != record.id && *addr != record.addr);
+    }
+
+    /// Stops redialing a member that an operator has forgotten.
+    pub(crate) fn forget(&mut self, id: &MemberId) {
+        self.healer.address_book().forget(id);
+        self.reused_addresses.retain(|_, other| other != id);
+    }
+
+    /// Clears all backoffs after a truststore change, since refused addresses may work now.
+    pub(crate) fn reload_tls(&mut self) {
+        self.healer.clear_backoff(None);
+    }
+
+    /// Resumes dialing the contact points if no other members are left.
+    pub(crate) fn resume_if_alone(&mut self, context: &MembershipContext, local: &LocalNode) {
+        let is_alone = local.is_running() && context.is_alone();
+        if is_alone {
+            self.bootstrap.resume(context.now);
+        }
+    }
+}
+
+/// Returns whether a refusal suggests that the address has passed to a node in another cluster.
+fn suggests_other_cluster(refusal: &Refusal, reason: Option<&JoinReason>) -> bool {
+    match (refusal.code, reason) {
+        (_, Some(JoinReason::Contact)) => false,
+        (RefusalCode::ClusterNameMismatch, _) => true,
+        // The other cluster may happen to have a member with our id.
+        (RefusalCode::MemberIdInUse, Some(reason)) => {
+            *reason != JoinReason::AddressChange && !refusal.by_us
+        }
+        _ => false,
+    }
+}
+
+/// Captures what we need to recognise a member at its last known address.
+fn lost_member(
+    context: &MembershipContext,
+    identities: &IdentityVerifier,
+    record: &MemberRecord,
+) -> LostMember {
+    let certificates = identities.certificates(context);
+    let verified = record
+        .identity
+        .and_then(|digest| certificates.find(&digest));
+    LostMember {
+        id: record.id.clone(),
+        key: verified.map(|verified| *verified.key()),
+    }
+}

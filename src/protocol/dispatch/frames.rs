@@ -1,0 +1,252 @@
+//! Routes frames from other members to the right component.
+
+use std::sync::Arc;
+
+use crate::Membership;
+use crate::links::{LinkClosure, LinkId};
+use crate::replication::barrier::{self, BarrierOutcome, PropagationBarrier};
+use crate::replication::metadata::MissCause;
+use crate::requests::{PendingRequest, ProtocolViolation, ReplyTo, RequestOwner};
+use crate::sync::{self, SyncCorrections};
+use phalanx_gossip::member::{Generation, MemberId};
+use phalanx_gossip::swim::{Channel, FallbackProbeOutcome, GossipBodyError};
+use phalanx_gossip::wire::frame::{Frame, Reply, Request, SyncPageEntry};
+use phalanx_gossip::wire::message::GossipBody;
+use phalanx_gossip::wire::refusal::RefusalCode;
+
+impl Membership {
+    /// Handles a frame on a member connection.
+    pub(crate) fn handle_member_frame(
+        &mut self,
+        link: LinkId,
+        frame: Frame,
+    ) -> Result<(), ProtocolViolation> {
+        let links = &mut self.links;
+        let (peer, generation) = links.peer(link).ok_or(ProtocolViolation)?;
+        let peer = peer.clone();
+        // A later generation can replace a tombstone without any event that would close the
+        // connection, and a revocation can't reach an identity that this node no longer stores.
+        if self.context.is_tls() && !self.identities.trusts(&peer, generation) {
+            self.links.close(&mut self.context, link, LinkClosure::Bye);
+            return Ok(());
+        }
+        match frame {
+            Frame::Reply {
+                reply: Reply::Ack { .. },
+                ..
+            } => links.record_ack(&mut self.context, link),
+            _ => links.record_received(&mut self.context, link),
+        }
+        match frame {
+            Frame::Bye => links.handle_bye(&mut self.context, link),
+            Frame::Unknown { .. } => {}
+            Frame::Request { id, request } => {
+                self.handle_request(ReplyTo { link, id }, &peer, generation, request)?;
+            }
+            Frame::Reply { id, last, reply } => self.handle_reply(link, id, reply, last)?,
+            Frame::Page { entries, .. } => self.merge_page(link, &peer, entries)?,
+            Frame::Body(body) => {
+                let body = GossipBody::decode(&body).map_err(|_| ProtocolViolation)?;
+                let result = self.identities.receive_body(
+                    &mut self.context,
+                    &self.local,
+                    peer.as_str(),
+                    generation,
+                    Channel::Connection,
+                    &body,
+                );
+                // A sender that's no longer a member isn't violating the protocol. It just hasn't
+                // found out yet.
+                if matches!(result, Err(GossipBodyError::Malformed(_))) {
+                    return Err(ProtocolViolation);
+                }
+            }
+            Frame::Voters(ids) => self.quorum.compare_voters(&peer, generation, ids),
+            _ => return Err(ProtocolViolation),
+        }
+        Ok(())
+    }
+
+    fn handle_request(
+        &mut self,
+        reply_to: ReplyTo,
+        from: &MemberId,
+        generation: Generation,
+        request: Request,
+    ) -> Result<(), ProtocolViolation> {
+        let context = &mut self.context;
+        match request {
+            Request::Ping => {
+                context
+                    .swim
+                    .handle_contact(context.now, from.as_str(), generation);
+                let view = context.swim.view().hash();
+                reply_to.send(context, Reply::Ack { view });
+            }
+            Request::Sync { view, origin } => {
+                self.cluster.observe_cluster(context, origin, None);
+                context
+                    .swim
+                    .handle_contact(context.now, from.as_str(), generation);
+                sync::reply_to_sync(context, reply_to, view);
+            }
+            Request::WantMembers(ids) => sync::reply_with_members(context, reply_to, &ids),
+            Request::WantMetadata(wanted) => {
+                self.metadata.handle_request(context, reply_to, &wanted)
+            }
+            Request::CheckPeers => self
+                .connectivity
+                .handle_check_peers(context, reply_to, from),
+            Request::VerifyChain(chain) => {
+                let verified = self.identities.of(from).map(Arc::as_ref);
+                self.connectivity
+                    .handle_verify_chain(context, reply_to, verified, chain);
+            }
+            Request::Barrier {
+                generation,
+                metadata,
+                is_draining,
+            } => {
+                let update = if is_draining {
+                    PropagationBarrier::Draining(metadata)
+                } else {
+                    PropagationBarrier::Metadata(metadata)
+                };
+                let generation = Generation::new(generation);
+                let has_update =
+                    update.has_arrived(&context.swim, &self.metadata, from, generation);
+                let is_confirmed = has_update && !self.incoming.has_accepted();
+                barrier::reply(context, &self.links, reply_to, from, is_confirmed);
+            }
+            Request::WantIdentities(_) if !context.is_tls() => return Err(ProtocolViolation),
+            Request::WantIdentities(digests) => {
+                self.identities
+                    .handle_request(context, &self.local, reply_to, &digests);
+            }
+            Request::Unknown => reply_to.send(context, Reply::Unsupported),
+        }
+        Ok(())
+    }
+
+    /// Delivers part of a reply to the request's owner.
+    fn handle_reply(
+        &mut self,
+        link: LinkId,
+        id: u64,
+        reply: Reply,
+        last: bool,
+    ) -> Result<(), ProtocolViolation> {
+        let context = &mut self.context;
+        let (requests, links) = (&mut self.requests, &mut self.links);
+        let Some(request) = &requests.receive(context, link, id, &reply, last)? else {
+            return Ok(());
+        };
+        let ends_sync = last && matches!(reply, Reply::Same | Reply::Members(_));
+        let result = match reply {
+            Reply::Ack { view } => {
+                self.handle_ack(request, view);
+                Ok(())
+            }
+            Reply::Same => Ok(()),
+            Reply::Unsupported => {
+                self.handle_failure(request, RefusalCode::ProtocolMismatch);
+                return Ok(());
+            }
+            Reply::Digest(entries) => {
+                let digest = self.syncs.receive_digest(request.id, entries, last);
+                if let Ok(Some(digest)) = &digest {
+                    sync::exchange_entries(context, requests, links, link, digest);
+                }
+                digest.map(drop)
+            }
+            Reply::Members(entries) => self.merge_page(link, &request.peer, entries),
+            Reply::Identities(entries) => {
+                self.identities.receive_fetched(context, request, entries)
+            }
+            Reply::Metadata(deltas) => {
+                self.metadata
+                    .receive(context, links, &mut self.identities, request, &deltas)
+            }
+            Reply::PeerChecks { failure, checks } => {
+                self.connectivity
+                    .handle_outcome(request.id, Ok(failure.map_or(Ok(checks), Err)));
+                Ok(())
+            }
+            Reply::BarrierStatus {
+                is_confirmed,
+                has_messages,
+                members,
+            } => {
+                let RequestOwner::Barrier(poll) = request.owner else {
+                    unreachable!("only a barrier request accepts this reply");
+                };
+                if !is_confirmed || !barrier::knows_all(&context.swim, &members) {
+                    requests.cancel(request.id);
+                    barrier::finish(context, poll, BarrierOutcome::Pending);
+                } else if last {
+                    barrier::finish(context, poll, BarrierOutcome::Confirmed { has_messages });
+                }
+                Ok(())
+            }
+        };
+        match request.owner {
+            // If an intermediate part is invalid, closing the connection will fail the request.
+            _ if !last => {}
+            _ if result.is_err() => self.handle_failure(request, RefusalCode::ProtocolViolation),
+            RequestOwner::Sync if ends_sync => self.syncs.handle_done(request.id),
+            RequestOwner::Identities => self
+                .identities
+                .handle_fetch_ended(&mut self.context, request),
+            RequestOwner::Metadata => self.metadata.handle_miss(
+                &mut self.context,
+                &self.links,
+                request,
+                MissCause::NotInReply,
+            ),
+            _ => {}
+        }
+        result
+    }
+
+    fn handle_ack(&mut self, request: &PendingRequest, view: u64) {
+        let context = &mut self.context;
+        match request.owner {
+            RequestOwner::Probe(probe) => {
+                let outcome = FallbackProbeOutcome::Acked { view };
+                context.swim.handle_fallback(context.now, probe, outcome);
+            }
+            RequestOwner::Quorum { sent_at } if context.is_live(&request.peer) => {
+                self.quorum.handle_ack(&request.peer, sent_at);
+            }
+            // A voter we thought was dead has answered. Sync with it so that each side can refute
+            // its own death.
+            _ => drop(self.start_sync(&request.peer)),
+        }
+    }
+
+    /// Merges a page of another member's view, sending back corrections for stale entries.
+    fn merge_page(
+        &mut self,
+        link: LinkId,
+        from: &MemberId,
+        entries: Vec<SyncPageEntry>,
+    ) -> Result<(), ProtocolViolation> {
+        let corrections =
+            self.identities
+                .receive_page(&mut self.context, &self.local, from, link, entries);
+        self.send_corrections(link, corrections.ok_or(ProtocolViolation)?);
+        Ok(())
+    }
+
+    /// Sends corrections for stale entries in a page. If we're still joining through the peer,
+    /// they're held back until we send our own view.
+    pub(super) fn send_corrections(&mut self, link: LinkId, entries: Vec<SyncPageEntry>) {
+        if let Some(held) = self.outgoing.corrections(link) {
+            held.extend(entries);
+        } else if self.links.peer(link).is_some() && !entries.is_empty() {
+            let mut unique = SyncCorrections::default();
+            unique.extend(entries);
+            sync::send_pages(&mut self.context, link, unique.into_entries());
+        }
+    }
+}

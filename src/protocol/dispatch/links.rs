@@ -1,0 +1,351 @@
+//! Follows a connection through its life, passing each event to the connection's [`LinkOwner`].
+//!
+//! A connection opens, its peer is authenticated and then authorized, it carries frames, and it
+//! closes. If a step returns a [`RefusalCode`], the caller refuses the peer with it.
+
+use std::time::Duration;
+
+use crate::identities::refuses_certificate;
+use crate::join::JoinProgress;
+use crate::links::{
+    AuthenticatedLink, AuthenticatedPeer, ClosedLink, HandshakeStep, LinkClosure, LinkId,
+    LinkOwner, OpenedLink, authorize,
+};
+use crate::{Membership, MembershipOutput};
+use phalanx_gossip::member::MemberId;
+use phalanx_gossip::wire::frame::Frame;
+use phalanx_gossip::wire::hello::LinkPurpose;
+use phalanx_gossip::wire::refusal::RefusalCode;
+
+// Opening and receiving.
+impl Membership {
+    /// Starts the handshake on a new connection. The dialer speaks first.
+    pub(crate) fn handle_opened(&mut self, link: LinkId, opened: OpenedLink) {
+        let context = &mut self.context;
+        if !link.is_dialed() {
+            return self.links.handle_accepted(context, link, opened);
+        }
+        let Some(purpose) = self.links.owner(link).and_then(LinkOwner::purpose) else {
+            // We've given up on the dial in the meantime.
+            return context.emit(MembershipOutput::Close(link));
+        };
+        if !self.local.has_started() {
+            return self
+                .links
+                .close(context, link, LinkClosure::Cancel(RefusalCode::Busy));
+        }
+        self.links.handle_dialed(context, link, opened);
+        let echo = self.incoming.dial_back_echo(link);
+        self.links.send_hello(
+            context,
+            &self.local,
+            link,
+            purpose,
+            echo,
+            self.cluster.origin(),
+        );
+    }
+
+    /// Passes a frame to the connection's owner, or to the handshake if that is still running.
+    pub(crate) fn route_frame(&mut self, link: LinkId, frame: Frame) -> Result<(), RefusalCode> {
+        let Some(owner) = self.links.owner(link) else {
+            // We've closed the connection, but the peer hasn't noticed yet.
+            return Ok(());
+        };
+        if matches!(owner, LinkOwner::Messages(..)) {
+            // The driver has taken over the connection.
+            return Ok(());
+        }
+        if let Frame::Refused { code, after_ms } = frame {
+            let after = Duration::from_millis(after_ms.into());
+            let end = LinkClosure::Refused { code, after };
+            self.links.close(&mut self.context, link, end);
+            return Ok(());
+        }
+        if matches!(owner, LinkOwner::Member(_)) {
+            return Ok(self.handle_member_frame(link, frame)?);
+        }
+        if matches!(frame, Frame::Bye) {
+            self.links.close(&mut self.context, link, LinkClosure::Bye);
+            return Ok(());
+        }
+        if self.is_untrusted_join(link) {
+            self.restart_join(link);
+            return Ok(());
+        }
+        // Until the peer is a member, unknown frames count towards the handshake's size limit.
+        if matches!(frame, Frame::Unknown { .. }) {
+            return self.handle_handshake_frame(link, frame);
+        }
+        let Some(link) = self.links.authenticated(link).cloned() else {
+            return self.handle_handshake_frame(link, frame);
+        };
+        match owner {
+            LinkOwner::OutgoingJoin => self.as_joiner().handle_frame(&link, frame)?,
+            LinkOwner::IncomingJoin => {
+                if self.as_contact().handle_frame(&link, frame)? == JoinProgress::Admitted {
+                    self.complete_incoming_join(&link);
+                }
+            }
+            _ => return Err(RefusalCode::ProtocolViolation),
+        }
+        Ok(())
+    }
+
+    fn handle_handshake_frame(&mut self, link: LinkId, frame: Frame) -> Result<(), RefusalCode> {
+        let (links, cache) = (&mut self.links, self.identities.cache());
+        let step = links.handle_handshake_frame(&self.context, &self.local, cache, link, frame)?;
+        self.advance_handshake(link, step)
+    }
+
+    /// Records that we've admitted a joiner, and keeps its connection as a member connection.
+    fn complete_incoming_join(&mut self, link: &AuthenticatedLink) {
+        self.outgoing.record_other_source();
+        self.discovery.handle_peer_joined();
+        self.open_member_link(link);
+    }
+}
+
+// Authenticating and authorizing.
+impl Membership {
+    pub(crate) fn advance_handshake(
+        &mut self,
+        link: LinkId,
+        step: HandshakeStep,
+    ) -> Result<(), RefusalCode> {
+        match step {
+            HandshakeStep::Ignore => {}
+            HandshakeStep::Reply(frame) => self.context.send_handshake(link, frame),
+            HandshakeStep::Verify(source, identity) => {
+                let cache = self.identities.cache_mut();
+                cache.verify_presented(&mut self.context, link, source, identity);
+            }
+            // Nodes that start together may be dialed before their own identity is ready. The
+            // dialer then waits for `start_generation`.
+            HandshakeStep::AuthorizeDialer(_) if !self.local.has_started() => {}
+            HandshakeStep::AuthorizeDialer(dialer) => self.answer_dialer(link, &dialer)?,
+            HandshakeStep::AuthorizeListener(link) => self.answer_listener(&link)?,
+            HandshakeStep::Serve(link) => match link.purpose() {
+                LinkPurpose::Join => self.links.assign_to_join(&link),
+                LinkPurpose::Member => self.open_member_link(&link),
+                LinkPurpose::Messages => self.open_message_link(&link),
+                // Only the contact point's `Bye` is left.
+                LinkPurpose::DialBack(_) => {}
+            },
+        }
+        Ok(())
+    }
+
+    /// Replies with our hello if the dialer may connect for the purpose that it gave.
+    pub(super) fn answer_dialer(
+        &mut self,
+        link: LinkId,
+        dialer: &AuthenticatedPeer,
+    ) -> Result<(), RefusalCode> {
+        let certificates = self.certificates();
+        let purpose = dialer.hello().purpose;
+        let mut echo = None;
+        match purpose {
+            LinkPurpose::Join => {}
+            LinkPurpose::DialBack(join) => {
+                echo = self.as_joiner().answer_dial_back(join, dialer)?
+            }
+            LinkPurpose::Member => authorize::member(&certificates, dialer.info())?,
+            LinkPurpose::Messages => {
+                authorize::messages(&certificates, &self.links, link, dialer.info())?
+            }
+        }
+        let origin = self.cluster.origin();
+        self.links
+            .send_hello(&mut self.context, &self.local, link, purpose, echo, origin);
+        Ok(())
+    }
+
+    /// Gets on with whatever we dialed a connection for, if the right peer has answered.
+    fn answer_listener(&mut self, link: &AuthenticatedLink) -> Result<(), RefusalCode> {
+        let Some(owner) = self.links.owner(link.id()) else {
+            return Ok(());
+        };
+        let certificates = self.identities.certificates(&self.context);
+        let peer = link.peer();
+        match owner {
+            LinkOwner::OutgoingJoin => self.as_joiner().request_join(link)?,
+            LinkOwner::OldAddress { .. } => self.as_contact().handle_old_address(link)?,
+            LinkOwner::DialBack(_) => self.as_contact().handle_dial_back(link)?,
+            LinkOwner::Check { id, .. }
+            | LinkOwner::MemberDial(id)
+            | LinkOwner::MessageDial(id)
+                if *id != peer.id =>
+            {
+                return Err(RefusalCode::WrongMember);
+            }
+            LinkOwner::Check { check, .. } => {
+                self.connectivity.handle_checked(*check, None);
+                self.links
+                    .close(&mut self.context, link.id(), LinkClosure::Bye);
+            }
+            LinkOwner::MemberDial(_) => {
+                authorize::listener(&certificates, &mut self.links, peer)?;
+                authorize::member(&certificates, peer)?;
+                self.context.send_handshake(link.id(), Frame::Ready);
+                self.open_member_link(link);
+            }
+            LinkOwner::MessageDial(_) => {
+                authorize::listener(&certificates, &mut self.links, peer)?;
+                authorize::member(&certificates, peer)?;
+                self.open_message_link(link);
+            }
+            // These owners never dial.
+            LinkOwner::Accepted
+            | LinkOwner::IncomingJoin
+            | LinkOwner::Member(_)
+            | LinkOwner::Messages(..) => {}
+        }
+        Ok(())
+    }
+
+    /// Puts a member connection into service and sends everything that was waiting for one.
+    pub(crate) fn open_member_link(&mut self, link: &AuthenticatedLink) {
+        // From here on, the connection is trusted for as long as the member with its id is, so the
+        // peer must be that member. A contact point that left itself out of its view isn't.
+        let (certificates, peer) = (self.certificates(), link.peer());
+        let is_trusted = certificates.is_member(peer) && certificates.is_still_valid(peer);
+        if self.context.is_tls() && !is_trusted {
+            return self
+                .links
+                .close(&mut self.context, link.id(), LinkClosure::Bye);
+        }
+        let context = &mut self.context;
+        let member = &peer.id;
+        self.links.promote_to_member(context.now, link);
+        self.quorum.send_voters(context, link.id());
+        self.links.finish_dial(context, link.id(), member);
+        self.requests
+            .handle_connected(context, &mut self.links, member);
+        self.links.close_surplus(context, member);
+        self.links.check_older_links(context, member);
+    }
+
+    /// Hands a message connection to the driver, unless the peer lost the right to one during the
+    /// handshake.
+    fn open_message_link(&mut self, link: &AuthenticatedLink) {
+        match authorize::messages(&self.certificates(), &self.links, link.id(), link.peer()) {
+            Ok(()) => self.links.hand_over(&mut self.context, link),
+            Err(code) => self
+                .links
+                .close(&mut self.context, link.id(), LinkClosure::Cancel(code)),
+        }
+    }
+}
+
+// Closing.
+impl Membership {
+    /// Gives up on the dials, handshakes and joins whose deadlines have passed.
+    pub(crate) fn expire_links(&mut self) {
+        while let Some(link) = self.links.next_expired(self.context.now) {
+            match self.links.owner(link) {
+                Some(LinkOwner::IncomingJoin) => self.as_contact().handle_timeout(link),
+                _ => self.links.time_out(&mut self.context, link),
+            }
+            // A failed dial-back ends its join, which mustn't then time out as well.
+            while let Some(closed) = self.links.next_closed() {
+                self.handle_closed(closed);
+            }
+        }
+    }
+
+    /// Restarts the joins whose peers we can no longer vouch for, even if they stay silent.
+    pub(crate) fn restart_untrusted_joins(&mut self) {
+        for link in self.links.ids() {
+            if self.is_untrusted_join(link) {
+                self.restart_join(link);
+            }
+        }
+    }
+
+    /// Returns whether `link` carries a join whose authenticated peer we can no longer vouch for.
+    fn is_untrusted_join(&self, link: LinkId) -> bool {
+        let Some(LinkOwner::OutgoingJoin | LinkOwner::IncomingJoin) = self.links.owner(link) else {
+            return false;
+        };
+        self.links
+            .authenticated(link)
+            .is_some_and(|join| !self.certificates().is_still_valid(join.peer()))
+    }
+
+    /// Makes a join start over, so that a new handshake either verifies the peer again or tells it
+    /// exactly why it's refused.
+    fn restart_join(&mut self, link: LinkId) {
+        let end = if link.is_dialed() {
+            LinkClosure::Outdated
+        } else {
+            LinkClosure::busy(Duration::ZERO)
+        };
+        self.links.close(&mut self.context, link, end);
+    }
+
+    /// Cleans up after a closed connection, which may in turn close others.
+    pub(super) fn handle_closed(&mut self, closed: ClosedLink) {
+        let link = closed.link;
+        let code = closed.end.code();
+        let context = &mut self.context;
+        self.identities.cache_mut().cancel(link);
+        self.identities.forget_strangers(&self.links);
+        // How a refusal is reported depends on the join that it ends, so this has to come first.
+        if closed.is_unexpected {
+            let reason = self.outgoing.reason(closed.addr);
+            self.discovery
+                .handle_refusal(context, closed.refusal.clone(), reason);
+        }
+        match &closed.owner {
+            LinkOwner::Accepted | LinkOwner::Messages(..) => {}
+            LinkOwner::OutgoingJoin => self.as_joiner().handle_closed(&closed),
+            LinkOwner::IncomingJoin => self.as_contact().handle_closed(link),
+            LinkOwner::OldAddress { .. } => self.as_contact().handle_old_address_closed(link),
+            LinkOwner::DialBack(_) => self.as_contact().handle_dial_back_closed(link, code),
+            // This is ignored if the check has already succeeded.
+            LinkOwner::Check { check, .. } => self
+                .connectivity
+                .handle_checked(*check, Some(closed.fault())),
+            LinkOwner::MemberDial(id) => {
+                if self
+                    .requests
+                    .handle_dial_failed(&mut self.links, link, id, code)
+                {
+                    self.handle_dial_failed(id, &closed);
+                }
+            }
+            LinkOwner::MessageDial(id) => {
+                context.emit(MembershipOutput::ConnectFailed { link, code });
+                self.handle_dial_failed(id, &closed);
+            }
+            LinkOwner::Member(_) => {
+                self.requests
+                    .handle_closed(context, &mut self.links, &closed);
+                self.connectivity.handle_closed(link);
+            }
+        }
+        if let (Some((id, _)), Some((generation, kind))) = (closed.owner.member(), closed.loss) {
+            let swim = &mut self.context.swim;
+            swim.handle_link_lost(self.context.now, id.as_str(), generation, kind);
+        }
+    }
+
+    /// Reacts to a member that doesn't trust our certificate or doesn't recognise us.
+    fn handle_dial_failed(&mut self, id: &MemberId, closed: &ClosedLink) {
+        match closed.end.code() {
+            // We gave up on the dial ourselves, so the code says nothing about the member.
+            _ if matches!(closed.end, LinkClosure::Cancel(_)) => {}
+            RefusalCode::JoinFirst if self.local.is_running() => {
+                let steps = self
+                    .discovery
+                    .rejoin(&self.context, &self.identities, id, closed.addr);
+                self.dispatch_discovery(steps);
+            }
+            code if refuses_certificate(code) => {
+                self.identities.handle_certificate_refused(self.context.now);
+            }
+            _ => {}
+        }
+    }
+}

@@ -1,0 +1,321 @@
+//! Detects slow dials and stalled connections. The same rules are used for message connections.
+//!
+//! # Slow dials
+//!
+//! TCP backs off during an outage, so once the network recovers, a fresh dial will connect sooner
+//! than an old one. If work is waiting on a slow dial, we therefore start another in parallel (see
+//! [`hedge_at`]). The original keeps running in case the network is merely slow.
+//!
+//! # Stalled connections
+//!
+//! A connection can look open yet deliver nothing, for example if a firewall has dropped its state.
+//! To detect this, we send a ping just before each request, without waiting for the ack in between.
+//! Since the ack is small and arrives first, a large or slow reply can't be mistaken for silence.
+//!
+//! ```text
+//!          Ping                   silent for stall_timeout           silent for handshake_timeout
+//! idle ───────────> waiting ──────────────────────────> stalled ────────────────────────> closed
+//!   └──<── acked ─────┘└──────────<── any bytes ───────────┘
+//! ```
+//!
+//! A stalled connection is given no new work, and its requests are retried on another connection.
+//! We keep the stalled connection open for a while, though, because the member may only be paused.
+//! If its process is then killed, we will find out by seeing the connection close.
+//!
+//! If a new connection works while the old one is still silent, the member can't be paused, and a
+//! firewall has probably dropped our other connections too. All of those connections are treated as
+//! stalled until they ack a ping. Otherwise, a fetch would have to time out on each of its peers in
+//! turn.
+//!
+//! The stall timeout scales with the member's recent round-trip times. Otherwise, every ping to an
+//! overloaded member would trigger a new handshake and add to its load.
+
+use std::time::Duration;
+
+use tracing::trace;
+
+use super::{LinkTable, MemberLink};
+use crate::context::MembershipContext;
+use crate::links::{LinkClosure, LinkId};
+use phalanx_common::Timestamp;
+use phalanx_gossip::member::{Lifecycle, MemberId};
+use phalanx_gossip::wire::frame::{Frame, Request};
+
+/// The minimum time a connection must be silent after a ping before it's considered stalled.
+///
+/// This allows for two TCP retransmissions on most networks, while leaving time to redial before a
+/// voter's acks expire.
+pub const STALL_TIMEOUT: Duration = Duration::from_millis(1_500);
+/// The stall timeout for slow members, as a multiple of their round-trip time. TCP uses the same
+/// factor after its first measurement (RFC 6298).
+const STALL_ROUND_TRIPS: u32 = 3;
+/// Minimum delay before hedging a dial. This is slightly longer than TCP's initial SYN timeout (RFC
+/// 6298), so a single lost packet won't trigger a second dial.
+const HEDGE_DELAY: Duration = Duration::from_millis(1_200);
+/// The request id reserved for liveness pings. Real requests start at 1.
+pub(crate) const LIVENESS_PING: u64 = 0;
+
+/// Returns when to start another dial alongside the one started at `dialed_at`.
+///
+/// The delay grows with how long the work has been waiting, as given by `waits_since`. If a single
+/// request keeps waiting, dials therefore become less frequent. If new work keeps arriving, they
+/// stay frequent.
+#[must_use]
+pub fn hedge_at(dialed_at: Timestamp, waits_since: Timestamp) -> Timestamp {
+    dialed_at + (dialed_at.saturating_since(waits_since) * 2).max(HEDGE_DELAY)
+}
+
+/// State for a connection that is stalled or has unacked pings.
+#[derive(Debug, Default)]
+pub(super) struct LivenessCheck {
+    unacked_pings: u32,
+    /// When the first ping was sent. Cleared when its ack arrives.
+    first_ping_at: Option<Timestamp>,
+    /// When to mark the connection as stalled or, if it is already stalled, when to close it. If no
+    /// pings are outstanding, this is instead when the connection becomes usable again.
+    deadline: Option<Timestamp>,
+    is_stalled: bool,
+    /// Set if this connection timed out itself, rather than being presumed stalled because another
+    /// connection timed out.
+    has_timed_out: bool,
+}
+
+/// The two most recent round-trip times to a peer.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct RoundTrips {
+    previous: Duration,
+    last: Duration,
+}
+
+impl RoundTrips {
+    /// Records how long a ping took to be acked.
+    pub const fn record(&mut self, sample: Duration) {
+        self.previous = std::mem::replace(&mut self.last, sample);
+    }
+
+    /// Returns how long a connection may stay silent after a ping before it's considered stalled.
+    #[must_use]
+    pub fn stall_timeout(&self) -> Duration {
+        // Use the faster sample, so that a one-off pause doesn't delay detecting the next stall.
+        let round_trip = self.previous.min(self.last);
+        round_trip
+            .saturating_mul(STALL_ROUND_TRIPS)
+            .max(STALL_TIMEOUT)
+    }
+}
+
+/// Returns when a connection will be considered stalled if nothing arrives from now on.
+fn stall_deadline(context: &MembershipContext, round_trips: Option<&RoundTrips>) -> Timestamp {
+    let timeout = round_trips.map_or(STALL_TIMEOUT, RoundTrips::stall_timeout);
+    context.now + timeout.min(context.options.handshake_timeout.max(STALL_TIMEOUT))
+}
+
+impl LinkTable {
+    /// Returns a connection that the caller knows to be a member connection.
+    fn watched(&self, link: LinkId) -> &MemberLink {
+        self.member_link(link)
+            .expect("only member connections are watched")
+    }
+
+    /// Sends a request and starts watching the connection for a stall.
+    pub(crate) fn send_request(
+        &mut self,
+        context: &mut MembershipContext,
+        link: LinkId,
+        id: u64,
+        request: Request,
+    ) {
+        if request == Request::Ping {
+            return self.ping(context, link, id);
+        }
+        // Ping even if we've just received data, since it may have been buffered while this process
+        // was paused. Joins are the exception, as they have their own deadline.
+        if self.member_link(link).is_some() {
+            self.ping(context, link, LIVENESS_PING);
+        }
+        context.send(link, Frame::Request { id, request });
+    }
+
+    /// Sends a ping ahead of gossip, unless the connection is already being checked or has just
+    /// received data. Gossip tolerates loss, so it's fine if the stall is only detected by a later
+    /// send.
+    pub(super) fn ping_if_silent(&mut self, context: &mut MembershipContext, link: LinkId) {
+        if !self.checks.contains_key(&link) && self.watched(link).received_at < context.now {
+            self.ping(context, link, LIVENESS_PING);
+        }
+    }
+
+    /// Sends a ping and starts waiting for its ack.
+    fn ping(&mut self, context: &mut MembershipContext, link: LinkId, id: u64) {
+        let round_trips = self.round_trips.get(&self.watched(link).peer);
+        let check = self.checks.entry(link).or_default();
+        let deadline = if check.is_stalled {
+            context.deadline()
+        } else {
+            stall_deadline(context, round_trips)
+        };
+        if check.unacked_pings == 0 {
+            check.deadline = Some(deadline);
+            check.first_ping_at = Some(context.now);
+        }
+        check.unacked_pings = check.unacked_pings.saturating_add(1);
+        let request = Request::Ping;
+        context.send(link, Frame::Request { id, request });
+    }
+
+    /// Like [`Self::record_received`], but for an ack, which also settles one outstanding ping.
+    pub(crate) fn record_ack(&mut self, context: &mut MembershipContext, link: LinkId) {
+        let Some(open) = self.member_link_mut(link) else {
+            return;
+        };
+        let peer = open.peer.clone();
+        if let Some(check) = self.checks.get_mut(&link) {
+            check.unacked_pings = check.unacked_pings.saturating_sub(1);
+            if let Some(sent_at) = check.first_ping_at.take() {
+                let round_trips = self.round_trips.entry(peer).or_default();
+                round_trips.record(context.now.saturating_since(sent_at));
+            }
+        }
+        self.record_received(context, link);
+    }
+
+    /// Records that all or part of a frame has arrived on a connection.
+    pub(crate) fn record_received(&mut self, context: &mut MembershipContext, link: LinkId) {
+        let Some(open) = self.member_link_mut(link) else {
+            return;
+        };
+        open.received_at = context.now;
+        let peer = open.peer.clone();
+        let Some(check) = self.checks.get_mut(&link) else {
+            return;
+        };
+        let was_stalled = std::mem::take(&mut check.is_stalled);
+        check.has_timed_out = false;
+        check.deadline = Some(stall_deadline(context, self.round_trips.get(&peer)));
+        if check.unacked_pings == 0 {
+            self.checks.remove(&link);
+        }
+        if was_stalled {
+            self.ping_stalled(context, |id| *id == peer);
+        }
+    }
+
+    pub(crate) fn next_liveness_timeout(&self) -> Option<Timestamp> {
+        self.checks
+            .values()
+            .filter_map(|check| check.deadline)
+            .min()
+    }
+
+    /// Rechecks existing connections once a new one to `peer` has opened.
+    pub(crate) fn check_older_links(&mut self, context: &mut MembershipContext, peer: &MemberId) {
+        let mut checks = self.checks.iter();
+        if checks.any(|(link, check)| check.has_timed_out && self.watched(*link).peer == *peer) {
+            for check in self.checks.values_mut() {
+                check.has_timed_out = false;
+            }
+            self.stall_idle_links(context.now, None, |_| true);
+            self.ping_stalled(context, |_| true);
+        } else {
+            self.ping_stalled(context, |id| id == peer);
+        }
+    }
+
+    /// Pings idle connections that are only presumed to be stalled, so that each will either
+    /// recover or be closed.
+    fn ping_stalled(
+        &mut self,
+        context: &mut MembershipContext,
+        is_pinged: impl Fn(&MemberId) -> bool,
+    ) {
+        let idle: Vec<_> = self
+            .checks
+            .iter()
+            .filter(|(link, check)| {
+                check.unacked_pings == 0 && is_pinged(&self.watched(**link).peer)
+            })
+            .map(|(link, _)| *link)
+            .collect();
+        for link in idle {
+            self.ping(context, link, LIVENESS_PING);
+        }
+    }
+
+    /// Stalls or closes connections that have been silent for too long.
+    pub(crate) fn handle_silence(&mut self, context: &mut MembershipContext) {
+        debug_assert!(
+            self.checks.keys().all(|link| self.open.contains_key(link)),
+            "a liveness check should not outlive its connection"
+        );
+        let now = context.now;
+        let is_due = |check: &LivenessCheck| check.deadline.is_some_and(|at| at <= now);
+        while let Some((&link, _)) = self.checks.iter().find(|(_, check)| is_due(check)) {
+            let peer = self.watched(link).peer.clone();
+            let check = self.checks.get_mut(&link).expect("the check is due");
+            if check.unacked_pings == 0 {
+                trace!(%peer, %link, "idle connection is usable again");
+                self.checks.remove(&link);
+                continue;
+            }
+            if check.is_stalled {
+                trace!(%peer, %link, "closing a stalled connection");
+                // A `Bye` is sent before the FIN, so the member won't mistake this for a crash.
+                self.close(context, link, LinkClosure::Stalled);
+                self.ping_stalled(context, |id| *id == peer);
+                continue;
+            }
+            check.is_stalled = true;
+            check.has_timed_out = true;
+            check.deadline = Some(context.deadline());
+            trace!(%peer, %link, "connection stalled");
+            // Firewalls tend to drop all connections together, so presume the idle ones are stalled
+            // too. Don't ping them yet, in case the member is just paused.
+            self.stall_idle_links(now, None, |id| *id == peer);
+            let is_cut_off = self.member_links(&peer).all(|it| self.is_stalled(it.1));
+            // A draining or leaving node only dials on demand. When many nodes leave together,
+            // connections stall because of overload, and more handshakes would make the overload
+            // worse.
+            let is_staying = context.swim.local().record().lifecycle == Lifecycle::Active;
+            if is_cut_off && is_staying && context.is_live(&peer) {
+                self.ensure_dialed(context, &peer);
+            }
+        }
+    }
+
+    /// Treats a member's idle connections as stalled after another one was reset.
+    ///
+    /// Its process may be exiting, and sending a request would provoke another reset instead of the
+    /// FIN we need as evidence.
+    pub(super) fn handle_reset(&mut self, now: Timestamp, peer: &MemberId) {
+        // End the stall after a timeout instead of waiting for a new connection to open, since a
+        // firewall might refuse new connections.
+        self.stall_idle_links(now, Some(now + STALL_TIMEOUT), |id| id == peer);
+    }
+
+    pub(crate) fn is_stalled(&self, link: LinkId) -> bool {
+        self.checks.get(&link).is_some_and(|check| check.is_stalled)
+    }
+
+    /// Marks the selected members' connections as stalled, skipping any that were used recently.
+    fn stall_idle_links(
+        &mut self,
+        now: Timestamp,
+        until: Option<Timestamp>,
+        is_marked: impl Fn(&MemberId) -> bool,
+    ) {
+        for (link, entry) in &self.open {
+            if let Some(open) = entry.member_link().filter(|open| is_marked(&open.peer))
+                && open.last_used + STALL_TIMEOUT <= now
+            {
+                self.checks.entry(*link).or_insert_with(|| {
+                    trace!(peer = %open.peer, %link, "marking an idle connection as stalled");
+                    LivenessCheck {
+                        deadline: until,
+                        is_stalled: true,
+                        ..LivenessCheck::default()
+                    }
+                });
+            }
+        }
+    }
+}

@@ -1,0 +1,316 @@
+//! Chooses, dials and limits the connections to each member.
+//!
+//! Frames are always sent on the most recently used connection, so a second connection stays idle
+//! and never has unread data. If the member's process is killed, its kernel will close the idle
+//! connection with a FIN, even if it resets the busy connection.
+
+use tracing::trace;
+
+use super::LinkTable;
+use crate::context::MembershipContext;
+use crate::links::link::LinkLoss;
+use crate::links::{AuthenticatedLink, LinkClosure, LinkId, LinkOwner};
+use phalanx_common::Timestamp;
+use phalanx_gossip::member::{Generation, MemberId};
+use phalanx_gossip::swim::DisconnectKind;
+use phalanx_gossip::wire::frame::Frame;
+
+/// Maximum number of member connections. Beyond this, the least recently used one is closed.
+pub(crate) const LINKS_MAX: usize = 128;
+/// Maximum number of connections to a single member, allowing for both sides dialing twice at the
+/// same time.
+const LINKS_PER_MEMBER_MAX: usize = 4;
+/// Maximum number of gossip bodies queued behind a dial. Any more are dropped, as if they were lost
+/// datagrams.
+pub(crate) const QUEUED_BODIES_MAX: usize = 16;
+
+/// A connection that carries frames to and from a member.
+#[derive(Clone, Debug)]
+pub(crate) struct MemberLink {
+    pub(crate) peer: MemberId,
+    pub(crate) generation: Generation,
+    /// When we last picked this connection to send a frame.
+    pub(super) last_used: Timestamp,
+    /// When we last received anything on this connection.
+    pub(super) received_at: Timestamp,
+}
+
+#[derive(Debug)]
+pub(super) struct Dial {
+    link: LinkId,
+    /// When the dial started or last made progress.
+    dialed_at: Timestamp,
+    bodies: Vec<Vec<u8>>,
+}
+
+// Views.
+impl LinkTable {
+    /// Returns the authenticated connections used to exchange frames with members.
+    pub fn members(&self) -> impl Iterator<Item = (LinkId, &MemberId)> {
+        self.all_member_links()
+            .map(|(link, open)| (link, &open.peer))
+    }
+
+    /// Returns the peer on a connection that can carry our requests, which is either a member
+    /// connection or our own join.
+    pub(crate) fn peer(&self, link: LinkId) -> Option<(&MemberId, Generation)> {
+        let entry = self.open.get(&link)?;
+        let peer = entry.authenticated()?.peer();
+        matches!(entry.owner, LinkOwner::Member(_) | LinkOwner::OutgoingJoin)
+            .then_some((&peer.id, peer.generation))
+    }
+
+    pub(super) fn all_member_links(&self) -> impl Iterator<Item = (LinkId, &MemberLink)> {
+        let open = self.open.iter();
+        open.filter_map(|(link, entry)| Some((*link, entry.member_link()?)))
+    }
+
+    pub(super) fn member_link(&self, link: LinkId) -> Option<&MemberLink> {
+        self.open.get(&link)?.member_link()
+    }
+
+    pub(super) fn member_link_mut(&mut self, link: LinkId) -> Option<&mut MemberLink> {
+        match &mut self.open.get_mut(&link)?.owner {
+            LinkOwner::Member(open) => Some(open),
+            _ => None,
+        }
+    }
+}
+
+// Opening and closing.
+impl LinkTable {
+    /// Turns a connection into a member connection.
+    pub(crate) fn promote_to_member(&mut self, now: Timestamp, link: &AuthenticatedLink) {
+        let peer = link.peer();
+        let open = MemberLink {
+            peer: peer.id.clone(),
+            generation: peer.generation,
+            last_used: now,
+            received_at: now,
+        };
+        self.promote(link, LinkOwner::Member(open));
+        self.forget(&peer.id);
+    }
+
+    /// Forgets how earlier connections to a member ended.
+    pub(crate) fn forget(&mut self, id: &MemberId) {
+        self.address_reused.remove(id);
+        self.closed_by.remove(id);
+    }
+
+    /// Returns whether another node is known to have taken over the member's address.
+    pub(crate) fn is_address_reused(&self, id: &MemberId) -> bool {
+        self.address_reused.contains(id)
+    }
+
+    pub(crate) fn mark_address_reused(&mut self, id: MemberId) {
+        self.address_reused.insert(id);
+    }
+
+    pub(crate) fn clear_address_reused(&mut self, id: &MemberId) {
+        self.address_reused.remove(id);
+    }
+
+    /// Picks a connection to close if we're over the limit.
+    pub(crate) fn eviction_candidate(&self) -> Option<LinkId> {
+        if self.members().count() <= LINKS_MAX {
+            return None;
+        }
+        self.least_needed(self.open.keys().copied())
+    }
+
+    /// Returns the least recently used member connection in `links`.
+    pub(super) fn least_needed(&self, links: impl IntoIterator<Item = LinkId>) -> Option<LinkId> {
+        links
+            .into_iter()
+            .filter_map(|link| Some((self.member_link(link)?.active_at(), link)))
+            .min()
+            .map(|(.., link)| link)
+    }
+
+    /// Closes a connection if we're over either the per-member or the overall limit.
+    pub(crate) fn close_surplus(&mut self, context: &mut MembershipContext, id: &MemberId) {
+        let oldest = self.member_links(id).min().map(|(_, link)| link);
+        let surplus = oldest.filter(|_| self.member_links(id).count() > LINKS_PER_MEMBER_MAX);
+        if let Some(link) = surplus.or_else(|| self.eviction_candidate()) {
+            self.close(context, link, LinkClosure::Bye);
+        }
+    }
+
+    /// Returns our member connections to `id`, along with when each was last used.
+    pub(super) fn member_links(&self, id: &MemberId) -> impl Iterator<Item = (Timestamp, LinkId)> {
+        self.all_member_links()
+            .filter(move |(_, open)| open.peer == *id)
+            .map(|(link, open)| (open.last_used, link))
+    }
+
+    /// Closes all connections to `generation` and any earlier generation of a member. Join
+    /// connections are left open.
+    pub(crate) fn close_all(
+        &mut self,
+        context: &mut MembershipContext,
+        id: &MemberId,
+        generation: Generation,
+    ) {
+        let is_affected =
+            |(peer, theirs): (&MemberId, Generation)| peer == id && theirs <= generation;
+        let links: Vec<_> = self
+            .open
+            .iter()
+            .filter(|(_, entry)| entry.owner.member().is_some_and(is_affected))
+            .map(|(link, _)| *link)
+            .collect();
+        for link in links {
+            self.close(context, link, LinkClosure::Bye);
+        }
+    }
+
+    /// Closes connections to a member's earlier generations, so they don't receive anything meant
+    /// for the new one.
+    pub(crate) fn close_outdated(
+        &mut self,
+        context: &mut MembershipContext,
+        id: &MemberId,
+        generation: Generation,
+    ) {
+        if let Some(previous) = generation.get().checked_sub(1) {
+            self.close_all(context, id, Generation::new(previous));
+        }
+    }
+
+    /// Handles the end of a connection, returning what to tell the failure detector.
+    ///
+    /// If a member connection ended with a FIN, it is always reported. If it was lost, it is only
+    /// reported when no other connection to that member remains open.
+    pub(super) fn handle_disconnect(
+        &mut self,
+        now: Timestamp,
+        owner: &LinkOwner,
+        end: LinkClosure,
+    ) -> Option<LinkLoss> {
+        let (id, generation) = owner.member()?;
+        let was_last = !self.is_connected(id);
+        if was_last {
+            self.round_trips.remove(id);
+        }
+        let kind = match end {
+            LinkClosure::Lost(_, kind) => kind,
+            LinkClosure::Stalled => DisconnectKind::Lost,
+            _ => return None,
+        };
+        if let LinkOwner::Messages(..) = owner {
+            return Some((generation, None));
+        }
+        if matches!(end, LinkClosure::Lost(_, DisconnectKind::Lost)) {
+            self.handle_reset(now, id);
+        }
+        (was_last || kind == DisconnectKind::Closed).then_some((generation, Some(kind)))
+    }
+}
+
+// Dialing.
+impl LinkTable {
+    /// Dials a member, leaving any earlier dial running. Returns `false` if the member is unknown.
+    pub(crate) fn dial_member(&mut self, context: &mut MembershipContext, id: &MemberId) -> bool {
+        let Some(addr) = context.addr_of(id) else {
+            return false;
+        };
+        let link = self.dial(context, addr, LinkOwner::MemberDial(id.clone()));
+        let earlier = self.dials.remove(id);
+        trace!(peer = %id, %addr, %link, is_hedge = earlier.is_some(), "dialing a member");
+        let dial = Dial {
+            link,
+            dialed_at: context.now,
+            bodies: earlier.map(|dial| dial.bodies).unwrap_or_default(),
+        };
+        self.dials.insert(id.clone(), dial);
+        true
+    }
+
+    /// Dials a member unless a dial is already in progress.
+    pub(super) fn ensure_dialed(&mut self, context: &mut MembershipContext, id: &MemberId) {
+        if !self.dials.contains_key(id) {
+            self.dial_member(context, id);
+        }
+    }
+
+    /// Returns when the latest dial to a member started or last made progress.
+    pub(crate) fn dialed_at(&self, id: &MemberId) -> Option<Timestamp> {
+        self.dials.get(id).map(|dial| dial.dialed_at)
+    }
+
+    /// Restarts a dial's timer once it has connected, to give the handshake its own time allowance.
+    pub(super) fn record_connected(&mut self, now: Timestamp, link: LinkId) {
+        if let Some(dial) = self.dials.values_mut().find(|dial| dial.link == link) {
+            dial.dialed_at = now;
+        }
+    }
+
+    /// Sends the gossip that was queued while dialing a member.
+    pub(crate) fn finish_dial(
+        &mut self,
+        context: &mut MembershipContext,
+        link: LinkId,
+        id: &MemberId,
+    ) {
+        let Some(dial) = self.dials.remove(id) else {
+            return;
+        };
+        trace!(peer = %id, %link, "connected to a member");
+        for body in dial.bodies {
+            context.send(link, Frame::Body(body));
+        }
+    }
+
+    /// Removes a failed dial, returning whether it was the latest one to that member.
+    pub(crate) fn fail_dial(&mut self, link: LinkId, id: &MemberId) -> bool {
+        trace!(peer = %id, %link, "dial failed");
+        let is_newest = self.dials.get(id).is_some_and(|dial| dial.link == link);
+        is_newest && self.dials.remove(id).is_some()
+    }
+
+    /// Sends a gossip body over a connection, dialing if necessary. It's never retried, since
+    /// gossip tolerates loss.
+    pub(crate) fn send_body(
+        &mut self,
+        context: &mut MembershipContext,
+        to: &MemberId,
+        body: Vec<u8>,
+    ) {
+        if let Some(link) = self.find_link(context.now, to) {
+            self.ping_if_silent(context, link);
+            return context.send(link, Frame::Body(body));
+        }
+        self.ensure_dialed(context, to);
+        if let Some(Dial { bodies, .. }) = self.dials.get_mut(to)
+            && bodies.len() < QUEUED_BODIES_MAX
+            && !bodies.contains(&body)
+        {
+            bodies.push(body);
+        }
+    }
+
+    /// Returns whether we have a member connection to `id`, even a stalled one.
+    #[must_use]
+    pub fn is_connected(&self, id: &MemberId) -> bool {
+        self.member_links(id).next().is_some()
+    }
+
+    /// Picks the most recently used connection to a member that isn't stalled, and marks it as
+    /// used.
+    pub(crate) fn find_link(&mut self, now: Timestamp, id: &MemberId) -> Option<LinkId> {
+        let (_, link) = self
+            .member_links(id)
+            .filter(|(_, link)| !self.is_stalled(*link))
+            .max()?;
+        self.member_link_mut(link)?.last_used = now;
+        Some(link)
+    }
+}
+
+impl MemberLink {
+    /// Returns when the connection last carried anything in either direction.
+    pub(super) fn active_at(&self) -> Timestamp {
+        self.last_used.max(self.received_at)
+    }
+}

@@ -1,0 +1,157 @@
+//! Keeps idle connections open to detect when a member's process exits.
+//!
+//! A node dials members until it has [`MONITORED_MAX`] connections, counting incoming ones. Joins,
+//! requests and incoming dials can take it past that target. If it ends up with more than
+//! [`IDLE_MAX`] connections, it closes idle ones until it is back at that limit. The disconnected
+//! peer may then dial another member, which will probably have room thanks to the gap between the
+//! two limits. As a result, a quiet cluster settles on a stable set of connections.
+//!
+//! Each pair of members shares a single connection, plus a spare in clusters of up to
+//! [`SPARE_MEMBERS_MAX`] members.
+
+use rand::seq::IteratorRandom;
+
+use super::LinkTable;
+use crate::context::MembershipContext;
+use crate::links::{LinkClosure, LinkId};
+use phalanx_gossip::member::MemberId;
+use phalanx_gossip::swim::Member;
+
+/// Target number of members to keep an idle connection to.
+const MONITORED_MAX: usize = 64;
+/// Maximum number of idle connections to keep. This must exceed [`MONITORED_MAX`]. Otherwise, each
+/// dial would force its target to close another connection, and the disconnected peer would then
+/// dial again.
+const IDLE_MAX: usize = 70;
+/// Clusters up to this size keep a spare connection between each pair of members.
+///
+/// If a process hangs and is then killed, its kernel resets any connections with unread data, and a
+/// reset doesn't prove that the process has exited. In a small cluster, most of the process's peers
+/// would see such a reset. In a larger cluster, only a few would.
+const SPARE_MEMBERS_MAX: usize = 7;
+
+impl LinkTable {
+    /// Opens an idle connection to a member, if there's room, so that we'll notice when its process
+    /// exits. Small clusters that use UDP also get a spare connection, which is kept free of
+    /// requests.
+    pub(crate) fn ensure_monitored(&mut self, context: &mut MembershipContext, id: &MemberId) {
+        let live_len = context.swim.view().live_len();
+        let member = context.swim.member(id.as_str());
+        let is_needed = match self.member_links(id).count() {
+            0 => live_len <= MONITORED_MAX || self.has_room_for(id),
+            1 => live_len <= SPARE_MEMBERS_MAX && member.is_some_and(|it| uses_udp(context, it)),
+            _ => false,
+        };
+        if is_needed {
+            self.ensure_dialed(context, id);
+        }
+    }
+
+    fn has_room_for(&self, id: &MemberId) -> bool {
+        // A member that closed our last connection is probably at its limit, and would have to
+        // close another connection to make room for us.
+        if self.closed_by.contains(id) && self.members().count() >= MONITORED_MAX / 2 {
+            return false;
+        }
+        self.members().count() < MONITORED_MAX
+    }
+
+    /// Closes a connection after the peer has sent `Bye`.
+    pub(crate) fn handle_bye(&mut self, context: &mut MembershipContext, link: LinkId) {
+        let open = self.member_link(link);
+        if let Some(open) = open.filter(|_| link.is_dialed()) {
+            self.closed_by.insert(open.peer.clone());
+        }
+        self.close(context, link, LinkClosure::Bye);
+    }
+
+    /// Closes at most one idle connection that is redundant or over the limit.
+    pub(crate) fn close_unneeded(
+        &mut self,
+        context: &mut MembershipContext,
+        is_used: impl Fn(LinkId) -> bool,
+    ) {
+        let idle_since = context.now - context.options.handshake_timeout;
+        let is_idle = |link: &LinkId| {
+            self.member_link(*link)
+                .is_some_and(|open| open.active_at() <= idle_since)
+                && !is_used(*link)
+                && !self.checks.contains_key(link)
+        };
+        let duplicate = self.duplicates(context).into_iter().find(is_idle);
+        if let Some(link) = duplicate.or_else(|| self.over_limit(context).filter(is_idle)) {
+            self.close(context, link, LinkClosure::Bye);
+        }
+    }
+
+    /// Returns the redundant connections. For each member, every connection except the most
+    /// recently active one is redundant.
+    ///
+    /// These are left behind when a cluster grows, both sides dial simultaneously, or a stalled
+    /// connection recovers. Only the side with the lower id closes them, so that the two don't each
+    /// close a different one.
+    fn duplicates(&self, context: &MembershipContext) -> Vec<LinkId> {
+        if context.swim.view().live_len() <= SPARE_MEMBERS_MAX {
+            return Vec::new();
+        }
+        let mut links: Vec<_> = self
+            .all_member_links()
+            .filter(|(_, open)| context.options.local.id < open.peer)
+            .map(|(link, open)| (&open.peer, open.received_at, link))
+            .collect();
+        links.sort_unstable();
+        let pairs = links.windows(2).filter(|pair| pair[0].0 == pair[1].0);
+        pairs.map(|pair| pair[0].2).collect()
+    }
+
+    /// Returns the least recently used connection if we have too many. Connections standing in for
+    /// UDP are exempt, since the next probe would only redial them.
+    fn over_limit(&self, context: &MembershipContext) -> Option<LinkId> {
+        let swim = &context.swim;
+        if swim.view().live_len() <= IDLE_MAX || self.members().count() <= IDLE_MAX {
+            return None;
+        }
+        let gets_datagrams = |member| swim.exchanges_datagrams(member);
+        let links: Vec<_> = self
+            .members()
+            .filter(|(_, peer)| swim.member(peer.as_str()).is_some_and(gets_datagrams))
+            .map(|(link, _)| link)
+            .collect();
+        if links.len() <= IDLE_MAX {
+            return None;
+        }
+        self.least_needed(links)
+    }
+
+    /// Picks a random live member that we're already connected to.
+    pub(crate) fn random_connected(&self, context: &mut MembershipContext) -> Option<MemberId> {
+        let peers = self.members().map(|(_, peer)| peer);
+        let live: Vec<_> = peers.filter(|peer| context.is_live(peer)).collect();
+        live.into_iter().choose(&mut context.rng).cloned()
+    }
+}
+
+/// Returns whether both this node and the member have UDP enabled.
+fn uses_udp(context: &MembershipContext, member: &Member) -> bool {
+    context.options.local.udp && member.record().udp
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::tests::NOW;
+    use phalanx_gossip::member::Generation;
+
+    #[test]
+    fn closed_connection_is_redialed_only_when_few_remain() {
+        let id = |name: &str| MemberId::new(name).unwrap();
+        let mut table = LinkTable::default();
+        table.closed_by.insert(id("full"));
+        for open in 0..=MONITORED_MAX {
+            assert_eq!(table.has_room_for(&id("full")), open < MONITORED_MAX / 2);
+            assert_eq!(table.has_room_for(&id("other")), open < MONITORED_MAX);
+            let link = LinkId::dialed(open as u64);
+            table.open_member(NOW, link, &id(&open.to_string()), Generation::new(1));
+        }
+    }
+}

@@ -1,0 +1,155 @@
+//! Checks whether an update from this node has reached other members.
+//!
+//! The driver polls each live member with [`Membership::poll_barrier`] until all of them have
+//! confirmed.
+//!
+//! ```text
+//! A                                                        B
+//!  |--- generation, metadata version, whether A drains ---->|  does B have the update?
+//!  |<-- unconfirmed ----------------------------------------|  not yet, so A asks again
+//!  |<-- confirmed, with the live members that B knows ------|  yes
+//! ```
+//!
+//! The poll has no effect on B, which receives the update through gossip as usual.
+//!
+//! Joiners complicate this, since a joiner may have copied B's view just before the update arrived.
+//! B therefore withholds its confirmation while any joiner has received B's view but isn't a member
+//! yet, and A likewise waits for its own joiners. A also ignores the confirmation until it knows
+//! every member that B listed, which ensures that A polls those members too. Any view B sends after
+//! confirming will already contain the update.
+
+use std::collections::BTreeMap;
+
+use super::metadata::MetadataStore;
+use crate::context::MembershipContext;
+use crate::links::LinkTable;
+use crate::requests::ReplyTo;
+use crate::{Membership, MembershipOutput};
+use phalanx_gossip::member::{Generation, Lifecycle, MemberId};
+use phalanx_gossip::swim::{Member, Swim};
+use phalanx_gossip::wire::frame::{Reply, Request};
+use phalanx_gossip::wire::hash::id_hash;
+use phalanx_gossip::wire::refusal::RefusalCode;
+
+/// The maximum encoded length of a member's id hash and generation.
+const ENTRY_LEN_MAX: usize = 9 + 9;
+
+/// An update from this node that must reach all live members.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum PropagationBarrier {
+    /// The node's metadata is at this version or later.
+    Metadata(u64),
+    /// The node is draining, and its metadata is at this version or later.
+    Draining(u64),
+}
+
+/// The result of a call to [`Membership::poll_barrier`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum BarrierOutcome {
+    /// The member has received the update.
+    Confirmed {
+        /// Whether the member has a message connection to this node, or is dialing one. If so, the
+        /// confirmation may have overtaken calls that the member started earlier.
+        has_messages: bool,
+    },
+    /// The update may not have reached the member or one of its joiners yet. Poll again later.
+    Pending,
+    /// The member couldn't be reached, refused the connection or didn't reply in time.
+    Failed(RefusalCode),
+}
+
+impl PropagationBarrier {
+    /// Returns whether a joiner has received this node's view but isn't among the members to poll
+    /// yet.
+    #[must_use]
+    pub fn has_pending_join(membership: &Membership) -> bool {
+        membership.incoming.has_accepted()
+    }
+
+    /// Returns the members to poll, which are all live members except this node.
+    ///
+    /// Each is paired with its generation, since a member that restarts loses the update and must
+    /// be polled again.
+    pub fn members(membership: &Membership) -> impl Iterator<Item = (MemberId, Generation)> {
+        live(&membership.context.swim)
+            .map(|member| (member.id().clone(), member.record().generation))
+    }
+
+    pub(crate) const fn to_request(self, generation: Generation) -> Request {
+        let (Self::Metadata(metadata) | Self::Draining(metadata)) = self;
+        Request::Barrier {
+            generation: generation.get(),
+            metadata,
+            is_draining: matches!(self, Self::Draining(_)),
+        }
+    }
+
+    /// Returns whether we've received this update from the given generation of a member.
+    pub(crate) fn has_arrived(
+        self,
+        swim: &Swim,
+        metadata: &MetadataStore,
+        from: &MemberId,
+        generation: Generation,
+    ) -> bool {
+        let Some(record) = swim.member(from.as_str()).map(Member::record) else {
+            return false;
+        };
+        let known = metadata.get(from).map_or(0, |known| known.version);
+        record.generation == generation
+            && match self {
+                Self::Metadata(version) => known >= version,
+                Self::Draining(version) => {
+                    known >= version && record.lifecycle != Lifecycle::Active
+                }
+            }
+    }
+}
+
+/// Tells a member whether its update has reached us.
+pub(crate) fn reply(
+    context: &mut MembershipContext,
+    table: &LinkTable,
+    reply_to: ReplyTo,
+    from: &MemberId,
+    is_confirmed: bool,
+) {
+    let has_messages = table.message_links(from).next().is_some();
+    let members = if is_confirmed {
+        let entry = |member: &Member| (member.id_hash(), member.record().generation.get());
+        context.live().map(entry).collect()
+    } else {
+        Vec::new()
+    };
+    let part = |members| Reply::BarrierStatus {
+        is_confirmed,
+        has_messages,
+        members,
+    };
+    reply_to.send_list(context, members, |_| ENTRY_LEN_MAX, part);
+}
+
+/// Returns whether we know every member listed in a reply, and will therefore poll them too.
+pub(crate) fn knows_all(swim: &Swim, members: &[(u64, u64)]) -> bool {
+    let known: BTreeMap<_, _> = std::iter::once(swim.local())
+        .chain(swim.members())
+        .map(|member| (member.id_hash(), member))
+        .collect();
+    members.iter().all(|(id, generation)| {
+        let mut untrusted = swim.view().untrusted();
+        let generation = Generation::new(*generation);
+        let covers =
+            |known: &&Member| known.generation() >= generation && !known.yields_to(generation);
+        known.get(id).is_some_and(covers)
+            || untrusted.any(|record| id_hash(record.id.as_str()) == *id)
+    })
+}
+
+/// Reports a poll's outcome to the driver.
+pub(crate) fn finish(context: &mut MembershipContext, poll: u64, outcome: BarrierOutcome) {
+    context.emit(MembershipOutput::BarrierPolled { poll, outcome });
+}
+
+fn live(swim: &Swim) -> impl Iterator<Item = &Member> {
+    swim.members().filter(|member| member.state().is_live())
+}

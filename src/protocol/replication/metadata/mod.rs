@@ -1,0 +1,478 @@
+//! Replicates each node's application metadata to every other member.
+//!
+//! ```text
+//! owner: changes ──> coalesced, salted ──> record with version and commitment, by gossip
+//! peer:  newer record ──> WantMetadata with its current version ──> delta with a record
+//! ```
+//!
+//! | module | responsibility |
+//! |---|---|
+//! | `content` | a single version of a member's metadata, and computing deltas |
+//! | `fetches` | tracking outdated metadata and choosing which peer to ask for it |
+//!
+//! Since any member can serve the content, a node only trusts content that matches the commitment
+//! in the owner's record. With TLS, that record is signed. Each delta carries that record, which
+//! lets a peer reply with the newest version it has. Every reply therefore makes progress, however
+//! quickly the owner is changing its metadata.
+//!
+//! Content is only sent over authenticated connections. The application keeps seeing the old
+//! content until the new version arrives, unless the old content is from a previous generation.
+
+mod content;
+mod fetches;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use rand::seq::IteratorRandom;
+use serde::Serialize;
+
+use crate::context::MembershipContext;
+use crate::identities::{IdentityVerifier, RecordCarrier, RecordSource};
+use crate::links::LinkTable;
+use crate::local_member::LocalNode;
+use crate::output::Event;
+use crate::requests::{PendingRequest, ProtocolViolation, ReplyTo, Requests};
+use content::VerifiedMetadata;
+use fetches::{MetadataFetch, MetadataFetches, wanted};
+use phalanx_common::Timestamp;
+use phalanx_gossip::member::{
+    Generation, Incarnation, METADATA_LEN_MAX, MemberId, MemberRecord, Metadata, MetadataVersion,
+};
+use phalanx_gossip::swim::Member;
+use phalanx_gossip::wire::frame::{PAGE_LEN_MAX, Reply};
+use phalanx_gossip::wire::metadata::{MetadataDelta, MetadataDeltaRequest};
+use phalanx_gossip::wire::update::{RecordRef, decode_record};
+
+pub(crate) use fetches::MissCause;
+
+/// How long after publication a version is assumed to have reached every member. Replication takes
+/// a fraction of this, and a member that stays silent for this long is about to be declared dead.
+const SETTLE_TIME: Duration = Duration::from_secs(5);
+
+/// A member's metadata and its version.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+pub struct MemberMetadata {
+    /// The version number, which starts at 1 when the member starts and increases with every
+    /// change.
+    pub version: u64,
+    /// The key-value pairs.
+    pub entries: Arc<Metadata>,
+}
+
+/// Stores every member's metadata, including our own.
+#[derive(Debug)]
+pub(crate) struct MetadataStore {
+    own_id: MemberId,
+    /// Our latest metadata, which may not have been published yet.
+    local: MemberMetadata,
+    /// The content that our record currently commits to.
+    published: Option<VerifiedMetadata>,
+    /// The earliest time we may publish another version.
+    publish_at: Timestamp,
+    by_member: BTreeMap<MemberId, MetadataReplica>,
+    /// Live members that had metadata when they joined, until we next receive it.
+    awaited: BTreeSet<MemberId>,
+    fetches: MetadataFetches,
+}
+
+/// Our copy of another member's metadata.
+#[derive(Debug)]
+struct MetadataReplica {
+    content: VerifiedMetadata,
+    /// The owner's record, which commits to `content`.
+    record: Arc<[u8]>,
+    generation: Generation,
+    incarnation: Incarnation,
+    /// Cleared when the member restarts, since its role or ports may have changed. The content is
+    /// then only kept so we can report which keys were removed.
+    is_visible: bool,
+}
+
+impl MetadataStore {
+    pub(crate) fn new(own_id: MemberId) -> Self {
+        Self {
+            own_id,
+            local: MemberMetadata {
+                version: 0,
+                entries: Arc::default(),
+            },
+            published: None,
+            publish_at: Timestamp::ZERO,
+            by_member: BTreeMap::new(),
+            awaited: BTreeSet::new(),
+            fetches: MetadataFetches::default(),
+        }
+    }
+
+    /// Returns any member's metadata, including our own. Returns `None` if the member has no
+    /// metadata or its metadata hasn't arrived yet.
+    pub(crate) fn get(&self, id: &MemberId) -> Option<&MemberMetadata> {
+        if *id == self.own_id {
+            return Some(&self.local).filter(|local| local.version > 0);
+        }
+        Some(&self.visible(id)?.content.metadata)
+    }
+
+    /// Returns whether a member joined with metadata that hasn't arrived yet. This is never the
+    /// case for a member that sets its first key later.
+    pub(crate) fn is_awaited(&self, id: &MemberId) -> bool {
+        self.awaited.contains(id) && self.visible(id).is_none()
+    }
+
+    pub(crate) fn awaits_any(&self) -> bool {
+        self.awaited.iter().any(|id| self.is_awaited(id))
+    }
+
+    fn visible(&self, id: &MemberId) -> Option<&MetadataReplica> {
+        self.by_member.get(id).filter(|replica| replica.is_visible)
+    }
+
+    /// Returns the version and commitment to put in our record.
+    pub(crate) fn own(&self) -> MetadataVersion {
+        self.published.as_ref().map(stamp).unwrap_or_default()
+    }
+
+    /// Returns our latest metadata, whether or not it has been published.
+    pub(crate) const fn local(&self) -> &MemberMetadata {
+        &self.local
+    }
+
+    /// See [`Membership::is_metadata_settled`](crate::Membership::is_metadata_settled).
+    pub(crate) fn is_settled(&self, now: Timestamp) -> bool {
+        !self.has_unpublished() && self.publish_at + SETTLE_TIME <= now
+    }
+
+    pub(crate) fn next_timeout(&self) -> Option<Timestamp> {
+        let publish = self.has_unpublished().then_some(self.publish_at);
+        publish.into_iter().chain(self.fetches.next_timeout()).min()
+    }
+}
+
+// Our own metadata.
+impl MetadataStore {
+    /// Replaces our metadata, bumping the version only if something changed.
+    pub(crate) fn replace(
+        &mut self,
+        context: &mut MembershipContext,
+        local: &LocalNode,
+        entries: Metadata,
+    ) {
+        if entries != *self.local.entries {
+            self.local = MemberMetadata {
+                version: self.local.version + 1,
+                entries: Arc::new(entries),
+            };
+            self.publish(context, local);
+        }
+    }
+
+    fn has_unpublished(&self) -> bool {
+        self.own().version != self.local.version
+    }
+
+    /// Publishes our latest metadata in a new record.
+    ///
+    /// This happens at most once per gossip interval, since more frequent records would only
+    /// replace each other in the gossip queue.
+    pub(crate) fn publish(&mut self, context: &mut MembershipContext, local: &LocalNode) {
+        if !self.has_unpublished() || context.now < self.publish_at {
+            return;
+        }
+        // Each new record has a higher incarnation and so acts as a refutation. Without this check,
+        // a node that can send but not receive would stay alive for as long as its metadata kept
+        // changing.
+        if local.is_running() && context.swim.is_deaf(context.now) {
+            self.publish_at = context.now + context.options.params.gossip_interval;
+            return;
+        }
+        let mut content = VerifiedMetadata::new(self.local.clone(), context.secrets.nonce());
+        if let Some(previous) = self.published.take() {
+            content.succeed(previous);
+        }
+        self.published = Some(content);
+        if local.is_running() {
+            self.publish_at = context.now + context.options.params.gossip_interval;
+            let record = MemberRecord {
+                metadata: self.own(),
+                ..context.swim.local().record().clone()
+            };
+            context.swim.set_local(context.now, record);
+        }
+    }
+}
+
+// Other members' metadata.
+impl MetadataStore {
+    /// Notes whether a member that has just joined, returned or restarted has metadata to wait for.
+    pub(crate) fn handle_joined(&mut self, record: &MemberRecord) {
+        if record.metadata.digest.is_some() {
+            self.awaited.insert(record.id.clone());
+        }
+    }
+
+    /// Starts a fetch if a live member's new record calls for one. `is_broadcast` is set if this
+    /// kind of record is broadcast, so that all members receive it at the same time.
+    pub(crate) fn update_from(
+        &mut self,
+        context: &mut MembershipContext,
+        table: &LinkTable,
+        source: &RecordSource,
+        id: &MemberId,
+        is_broadcast: bool,
+    ) {
+        if let Some(fetch) = self.reconcile(context, id) {
+            let sender = MemberId::new(&source.sender).unwrap_or_else(|_| id.clone());
+            let is_broadcast = is_broadcast && source.carrier == RecordCarrier::Gossip;
+            self.fetches
+                .start(context, table, fetch, sender, is_broadcast);
+        }
+    }
+
+    /// Compares our replica with the member's record, returning the fetch needed to bring it up to
+    /// date.
+    fn reconcile(
+        &mut self,
+        context: &mut MembershipContext,
+        id: &MemberId,
+    ) -> Option<MetadataFetch> {
+        let member = context.swim.member(id.as_str());
+        let member = member.filter(|member| member.state().is_live())?;
+        let record = member.record();
+        if let Some(replica) = self.by_member.get_mut(id) {
+            let is_same_generation = replica.generation == record.generation;
+            if is_same_generation && replica.incarnation >= record.incarnation {
+                // The delta got here before gossip delivered its record.
+                return None;
+            }
+            if stamp(&replica.content) == record.metadata && replica.is_visible {
+                replica.record = Arc::clone(member.encoded());
+                (replica.generation, replica.incarnation) = (record.generation, record.incarnation);
+                self.fetches.stop(id);
+                return None;
+            }
+            replica.is_visible &= is_same_generation;
+        }
+        if record.metadata.digest.is_some() {
+            let known = self.visible(id);
+            let known = known.map(|it| (it.incarnation, it.content.metadata.version));
+            return Some(MetadataFetch::new(member, known));
+        }
+        self.stop_fetching(id);
+        let removed = self.by_member.remove(id)?;
+        context.report(Event::metadata_changed(
+            id.clone(),
+            0,
+            changed_keys(Some(&removed), &Metadata::default()),
+        ));
+        None
+    }
+
+    /// Stops fetching metadata for a member that has died, has left or has none.
+    pub(crate) fn stop_fetching(&mut self, id: &MemberId) {
+        self.awaited.remove(id);
+        self.fetches.stop(id);
+    }
+
+    pub(crate) fn forget(&mut self, id: &MemberId) {
+        self.stop_fetching(id);
+        self.by_member.remove(id);
+    }
+
+    /// Takes a member's metadata straight from its own store, as if it had been fetched.
+    #[cfg(any(test, feature = "fault-injection"))]
+    pub(crate) fn install_from(
+        &mut self,
+        context: &mut MembershipContext,
+        table: &LinkTable,
+        record: &RecordRef<'_>,
+        owner: Self,
+    ) {
+        if let Some(content) = owner.published {
+            self.install(context, table, &owner.own_id, record, content);
+        }
+    }
+
+    /// Makes new content visible to the application. The caller must have verified that `record` is
+    /// authentic and commits to the content.
+    fn install(
+        &mut self,
+        context: &mut MembershipContext,
+        table: &LinkTable,
+        id: &MemberId,
+        record: &RecordRef<'_>,
+        mut content: VerifiedMetadata,
+    ) {
+        let previous = self.by_member.remove(id);
+        let keys = changed_keys(previous.as_ref(), &content.metadata.entries);
+        let previous = previous.filter(|previous| previous.is_visible);
+        if previous.as_ref().map(|it| stamp(&it.content)) != Some(record.metadata) {
+            context.report(Event::metadata_changed(
+                id.clone(),
+                record.metadata.version,
+                keys,
+            ));
+        }
+        if let Some(previous) = previous {
+            content.succeed(previous.content);
+        }
+        let replica = MetadataReplica {
+            content,
+            record: record.encoded.into(),
+            generation: record.generation,
+            incarnation: record.incarnation,
+            is_visible: true,
+        };
+        self.by_member.insert(id.clone(), replica);
+        self.awaited.remove(id);
+        let sender = self.fetches.stop(id);
+        if let Some(fetch) = self.reconcile(context, id) {
+            let peers = table.members().map(|(_, peer)| peer);
+            let sender = sender.or_else(|| peers.choose(&mut context.rng).cloned());
+            let sender = sender.unwrap_or_else(|| id.clone());
+            self.fetches.start(context, table, fetch, sender, false);
+        }
+    }
+}
+
+// Outgoing requests.
+impl MetadataStore {
+    pub(crate) fn send_requests(
+        &mut self,
+        context: &mut MembershipContext,
+        requests: &mut Requests,
+        links: &mut LinkTable,
+        is_joining_through: impl Fn(&MemberId) -> bool,
+    ) {
+        self.fetches
+            .send_requests(context, requests, links, is_joining_through);
+    }
+
+    /// Handles part of a reply. Unusable deltas are ignored rather than treated as violations,
+    /// since the sender may just be out of date.
+    pub(crate) fn receive(
+        &mut self,
+        context: &mut MembershipContext,
+        table: &LinkTable,
+        identities: &mut IdentityVerifier,
+        request: &PendingRequest,
+        deltas: &[MetadataDelta],
+    ) -> Result<(), ProtocolViolation> {
+        for delta in deltas {
+            let record = decode_record(&delta.record).map_err(|_| ProtocolViolation)?;
+            if wanted(request).iter().all(|wanted| wanted.id != record.id) {
+                return Err(ProtocolViolation);
+            }
+            if let Some((id, content)) = self.verify(context, identities, &record, delta) {
+                self.install(context, table, &id, &record, content);
+            }
+        }
+        Ok(())
+    }
+
+    /// Asks other members for any metadata that couldn't be fetched.
+    pub(crate) fn handle_miss(
+        &mut self,
+        context: &mut MembershipContext,
+        table: &LinkTable,
+        request: &PendingRequest,
+        cause: MissCause,
+    ) {
+        self.fetches.handle_miss(context, table, request, cause);
+    }
+
+    /// Applies a delta and returns its owner and the resulting content. The content must be newer
+    /// than our replica and must match the owner's signed commitment.
+    fn verify(
+        &mut self,
+        context: &MembershipContext,
+        identities: &mut IdentityVerifier,
+        record: &RecordRef<'_>,
+        delta: &MetadataDelta,
+    ) -> Option<(MemberId, VerifiedMetadata)> {
+        let fetch = self.fetches.get(record.id)?;
+        let id = fetch.owner.clone();
+        let is_newer =
+            record.generation == fetch.generation && record.incarnation >= fetch.incarnation_min;
+        if !is_newer || !identities.is_signed_by(context, &id, record) {
+            return None;
+        }
+        let base = self.visible(&id).map(|replica| &replica.content);
+        let content = VerifiedMetadata::from_delta(base, delta, record.metadata.version);
+        let content = content.filter(|content| stamp(content) == record.metadata);
+        if content.is_none() {
+            self.fetches.drop_base(&id);
+        }
+        Some((id, content?))
+    }
+}
+
+// Incoming requests.
+impl MetadataStore {
+    /// Replies with a delta for each requested member that we have newer metadata for, ignoring
+    /// duplicates.
+    pub(crate) fn handle_request(
+        &self,
+        context: &mut MembershipContext,
+        reply_to: ReplyTo,
+        requests: &[MetadataDeltaRequest],
+    ) {
+        let mut seen = BTreeSet::new();
+        let deltas = requests
+            .iter()
+            .filter(|request| seen.insert(&request.id))
+            .filter_map(|request| self.delta(context, request))
+            .collect();
+        const { assert!(METADATA_LEN_MAX < PAGE_LEN_MAX) };
+        reply_to.send_list(context, deltas, MetadataDelta::encoded_len, Reply::Metadata);
+    }
+
+    fn delta(
+        &self,
+        context: &MembershipContext,
+        request: &MetadataDeltaRequest,
+    ) -> Option<MetadataDelta> {
+        let id = MemberId::new(&request.id).ok()?;
+        let (content, member, stored) = if id == self.own_id {
+            (self.published.as_ref()?, Some(context.swim.local()), None)
+        } else {
+            let replica = self.visible(&id)?;
+            let member = context.swim.member(id.as_str());
+            (&replica.content, member, Some(&replica.record))
+        };
+        // After a refutation, the view holds a newer record for the same content.
+        let current = member.filter(|member| member.record().metadata == stamp(content));
+        let records = current.map(Member::encoded).into_iter().chain(stored);
+        let record = records
+            .filter_map(|encoded| decode_record(encoded).ok())
+            .find(|record| {
+                record.generation.get() == request.generation
+                    && record.incarnation >= request.incarnation_min
+            })?;
+        Some(content.delta(request.base, record.encoded))
+    }
+}
+
+/// Returns the keys to report as changed. After a restart, every key counts as changed, since the
+/// application couldn't read the member's metadata in the meantime.
+fn changed_keys(previous: Option<&MetadataReplica>, entries: &Metadata) -> Vec<String> {
+    let before = previous.map(|it| &*it.content.metadata.entries);
+    match before {
+        Some(before) if previous.is_some_and(|it| it.is_visible) => entries.diff(before),
+        _ => {
+            let all = before.into_iter().chain([entries]).flat_map(Metadata::iter);
+            let keys: BTreeSet<_> = all.map(|(key, _)| key.to_owned()).collect();
+            keys.into_iter().collect()
+        }
+    }
+}
+
+/// Returns the version and commitment that a record would carry for this content.
+const fn stamp(content: &VerifiedMetadata) -> MetadataVersion {
+    MetadataVersion {
+        version: content.metadata.version,
+        digest: Some(content.digest),
+    }
+}
