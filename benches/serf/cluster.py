@@ -88,7 +88,7 @@ class Cluster:
 
     def reports(self, change, since):
         """Maps each (observer, member) pair to the time of its first report after `since`."""
-        self._check_running()
+        check_running(self)
         return {
             (event.observer, event.member): event.time
             for event in reversed(self.events)
@@ -97,7 +97,7 @@ class Cluster:
 
     def usage(self):
         """Returns the mean CPU time (ms) and traffic (kB) per node since the cluster started."""
-        self._check_running()
+        check_running(self)
         cpu = sum(cpu_seconds(process.pid) for process in self.processes.values())
         return {"cpu": cpu * 1000 / len(self.members), "traffic": self.network.sent_bytes() / 1000 / len(self.members)}
 
@@ -121,7 +121,7 @@ class Cluster:
     def _wait(self, state, missing_pairs):
         deadline = time.monotonic() + TIMEOUT
         while missing := missing_pairs():
-            self._check_running()
+            check_running(self)
             if time.monotonic() > deadline:
                 observer, member = min(missing)
                 raise BenchmarkError(
@@ -130,13 +130,14 @@ class Cluster:
                 )
             time.sleep(0.25)
 
-    def _check_running(self):
-        for member, process in self.processes.items():
-            if process.poll() is not None:
-                raise BenchmarkError(
-                    f"{self.program.name} node {member} exited with status {process.returncode}; "
-                    f"see {self.logs}/{member}.log"
-                )
+
+def check_running(cluster):
+    for member, process in cluster.processes.items():
+        if process.poll() is not None:
+            raise BenchmarkError(
+                f"{cluster.program.name} node {member} exited with status {process.returncode}; "
+                f"see {cluster.logs}/{member}.log"
+            )
 
 
 def cpu_seconds(pid):

@@ -14,7 +14,6 @@ import os
 import platform
 import re
 import shutil
-import subprocess
 import sys
 import tempfile
 import time
@@ -25,6 +24,7 @@ from cluster import Cluster
 from experiments import Round
 from network import BenchmarkError, run
 from programs import Phalanx, Serf
+from sandbox import isolate
 
 NODES = 50
 ROUNDS = 3
@@ -36,8 +36,6 @@ def main():
     parser.add_argument("--commit", help="commit that the binary was built from (default: the current checkout)")
     parser.add_argument("--short", action="store_true", help="run one round with ten nodes, and save nothing")
     args = parser.parse_args()
-    if os.geteuid() != 0:
-        raise BenchmarkError("creating network namespaces requires root")
     if not all(map(shutil.which, [Serf.binary, "nft", "ip"])):
         raise BenchmarkError("serf, nft or ip is missing; run `apt install serf nftables iproute2`")
     binary = args.binary.resolve()
@@ -52,16 +50,6 @@ def main():
     else:
         report.RESULTS.write_text(json.dumps(results, indent=2) + "\n")
         report.main()
-
-
-def isolate():
-    """Restarts this script in its own namespaces, so that no process or network outlives it, however it exits."""
-    if os.environ.get("PHALANX_BENCH_ISOLATED") is None:
-        os.environ["PHALANX_BENCH_ISOLATED"] = "1"
-        # `unshare` ignores SIGTERM, so we stay on as its parent and have it killed when we exit.
-        unshare = ["unshare", "--net", "--pid", "--mount-proc", "--kill-child"]
-        sys.exit(subprocess.call(["setpriv", "--pdeathsig=KILL", *unshare, sys.executable, *sys.argv]))
-    run("mount", "-t", "tmpfs", "tmpfs", "/run")
 
 
 def describe_setup(binary, commit):

@@ -20,11 +20,18 @@ class Phalanx:
     def __init__(self, binary, size, certificates):
         self.binary = binary
         self.certificates = certificates
-        run(binary, "certs", "dev", certificates, f"--nodes={size}")
+        ids = ",".join(map(str, range(size)))
+        run(binary, "certs", "ca", certificates)
+        run(binary, "certs", "node", certificates, f"--ca={certificates}/ca.pem", f"--id={ids}", "--settings=none")
 
     def start_command(self, member, address, contact):
         join = [f"--join={contact}:26502"] if contact else []
         return [self.binary, "broker", f"--id={member}", f"--bind={address}", *join]
+
+    def loopback_command(self, member, address, contacts):
+        """Starts a node that shares its host with the others, and may start before its contact points."""
+        join = [f"--join={contact}:26502" for contact in contacts]
+        return [*self.start_command(member, address, None), "--management-port=0", "--log-level=info", *join]
 
     def environment(self, member):
         return {
@@ -53,6 +60,11 @@ class Serf:
     def start_command(self, member, address, contact):
         join = [f"-join={contact}"] if contact else []
         return [self.binary, "agent", f"-node={member}", f"-bind={address}", f"-encrypt={self.key}", *join]
+
+    def loopback_command(self, member, address, contacts):
+        # By default, Serf would wait 30 s before retrying a contact point that wasn't listening yet.
+        join = ["-retry-interval=1s", *(f"-retry-join={contact}" for contact in contacts)]
+        return [*self.start_command(member, address, None), f"-rpc-addr={address}:7373", *join]
 
     def environment(self, _member):
         return {}
