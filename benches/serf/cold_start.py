@@ -36,7 +36,7 @@ class Usage(NamedTuple):
 class ColdStart:
     def __init__(self, program, size, logs, cores=None, all_contacts=False):
         """Prepares the nodes, which won't run until `release` is called."""
-        limit = CpuLimit(logs.name, cores) if cores else None
+        self._limit = CpuLimit(logs.name, cores) if cores else None
         logs.mkdir()
         self.program = program
         self.size = size
@@ -68,9 +68,9 @@ class ColdStart:
         os.close(gate)
         # Let the last node reach the gate, so that the preparation isn't counted as its CPU time.
         time.sleep(0.2)
-        if limit:
+        if self._limit:
             for process in self.processes.values():
-                limit.add(process.pid)
+                self._limit.add(process.pid)
         self._cpu_before = {member: cpu_seconds(process.pid) for member, process in self.processes.items()}
 
     def release(self):
@@ -80,7 +80,9 @@ class ColdStart:
     def close(self):
         for process in self.processes.values():
             process.kill()
-        # Exiting counts against the CPU limit too, so signal every node before waiting for any.
+        # Even exiting is slow under a tight limit.
+        if self._limit:
+            self._limit.lift()
         for member in list(self.processes):
             self.processes.pop(member).wait()
         for log in self._unread.values():

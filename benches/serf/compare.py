@@ -1,11 +1,12 @@
 #!/usr/bin/env python3
 """Compares Phalanx with Debian's Serf, then updates results.json, the chart, the book and the README.
 
-    cargo build --release
-    sudo benches/serf/compare.py target/release/phalanx
+    cargo build --profile dist --package phalanx-cli
+    sudo benches/serf/compare.py target/dist/phalanx
 
-Requires root and the serf, nftables and iproute2 packages, and takes 15 to 20 minutes. The machine should be
-otherwise idle. See docs/explanation/measured-results.md for the method.
+Measures the dist build, which is the one that the book deploys. Requires root, two cores, cgroup CPU limits and the
+serf, nftables and iproute2 packages, and takes 15 to 20 minutes. The machine should be otherwise idle. See
+docs/explanation/measured-results.md for the method.
 """
 
 import argparse
@@ -21,7 +22,8 @@ from pathlib import Path
 
 import report
 from cluster import Cluster
-from experiments import Round
+from cold_start import ColdStart
+from experiments import STARVED_CORES, Round, start_starved
 from network import BenchmarkError, run
 from programs import Phalanx, Serf
 from sandbox import isolate
@@ -32,7 +34,7 @@ ROUNDS = 3
 
 def main():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("binary", type=Path, help="release build of phalanx")
+    parser.add_argument("binary", type=Path, help="dist build of phalanx")
     parser.add_argument("--commit", help="commit that the binary was built from (default: the current checkout)")
     parser.add_argument("--short", action="store_true", help="run one round with ten nodes, and save nothing")
     args = parser.parse_args()
@@ -40,7 +42,12 @@ def main():
         raise BenchmarkError("serf, nft or ip is missing; run `apt install serf nftables iproute2`")
     binary = args.binary.resolve()
     if not shutil.which(binary):
-        raise BenchmarkError(f"{binary} is not an executable; run `cargo build --release`")
+        raise BenchmarkError(f"{binary} is not an executable; see --help for how to build it")
+    # The saved results name the profile, and only the path reveals it.
+    if not args.short and binary.parent.name != "dist":
+        raise BenchmarkError(f"expected the build in target/dist, got {binary}")
+    if len(os.sched_getaffinity(0)) < 2:
+        raise BenchmarkError("running the clusters side by side requires at least two cores")
     isolate()
 
     nodes, rounds = (10, 1) if args.short else (NODES, ROUNDS)
@@ -80,6 +87,15 @@ def measure(binary, nodes, rounds):
     programs = [Phalanx(binary, nodes, directory / "certs"), Serf()]
     samples = {}
     start, idle_before = time.monotonic(), idle_seconds()
+    print("starved starts", flush=True)
+    starved = [
+        ColdStart(program, nodes, directory / f"{program.name}-starved-{number}", STARVED_CORES)
+        for number in range(1, rounds + 1)
+        for program in programs
+    ]
+    start_starved(starved, samples)
+    for cluster in starved:
+        cluster.close()
     for number in range(1, rounds + 1):
         print(f"round {number} of {rounds}", flush=True)
         clusters = [Cluster(program, nodes, directory / f"{program.name}-{number}") for program in programs]

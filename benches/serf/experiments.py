@@ -10,6 +10,7 @@ import time
 from statistics import mean
 
 from cluster import CONTACT
+from cold_start import POLL_SECONDS
 from programs import Change
 
 # Phalanx keeps opening idle connections after its views are complete, and that is part of its startup cost.
@@ -22,6 +23,9 @@ LOSS_PERCENTAGES = (20, 50)
 LOSS_SECONDS = 30
 # Deaths still count for this long after a pause or packet loss, since suspicions outlast their cause.
 AFTERMATH_SECONDS = 3
+# Shared by all of a cluster's nodes.
+STARVED_CORES = 0.2
+STARVED_TIMEOUT = 120
 
 
 def rack_size(size):
@@ -32,8 +36,33 @@ def sleep_until(deadline):
     time.sleep(max(0, deadline - time.monotonic()))
 
 
+def record(samples, measurement, cluster, value):
+    value = value and round(value, 3)
+    samples.setdefault(measurement, {}).setdefault(cluster.program.name, []).append(value)
+    print(f"{time.strftime('%X')}  {measurement:<24} {cluster.program.name:<8} {value}", flush=True)
+
+
+def start_starved(clusters, samples):
+    """Releases prepared cold starts side by side. A cluster that doesn't form in time is recorded with no time."""
+    for cluster in clusters:
+        cluster.release()
+    forming = list(clusters)
+    while forming:
+        time.sleep(POLL_SECONDS)
+        for cluster in list(forming):
+            cluster.poll()
+            has_formed = cluster.has_converged()
+            if has_formed or cluster.elapsed() > STARVED_TIMEOUT:
+                forming.remove(cluster)
+                usage = cluster.usage()
+                record(samples, "starved_formation", cluster, usage.seconds if has_formed else None)
+                record(samples, "starved_cpu", cluster, usage.cpu_ms)
+                record(samples, "starved_dials", cluster, usage.dials)
+                record(samples, "starved_false_deaths", cluster, cluster.false_deaths())
+
+
 class Round:
-    """Runs every experiment on a fresh pair of clusters, appending to `samples[measurement][program]`."""
+    """Measures and disrupts a fresh pair of clusters, appending to `samples[measurement][program]`."""
 
     def __init__(self, clusters, samples, seed):
         self.clusters = clusters
@@ -45,8 +74,8 @@ class Round:
         self.start_and_idle()
         for _ in range(3):
             self.change_metadata()
+        self.kill()
         for _ in range(2):
-            self.kill()
             self.silence("silent_host", 1)
         self.silence("lost_rack", rack_size(len(self.members)))
         # Phalanx extends simultaneous suspicions, so only pausing nodes together would favour it.
@@ -157,6 +186,4 @@ class Round:
             self._record(f"{fault}_verdicts", cluster, len(verdicts))
 
     def _record(self, measurement, cluster, value):
-        value = round(value, 3)
-        self.samples.setdefault(measurement, {}).setdefault(cluster.program.name, []).append(value)
-        print(f"{time.strftime('%X')}  {measurement:<18} {cluster.program.name:<8} {value}", flush=True)
+        record(self.samples, measurement, cluster, value)

@@ -8,13 +8,22 @@ from pathlib import Path
 from statistics import median
 from typing import NamedTuple
 
-from experiments import LOSS_PERCENTAGES, LOSS_SECONDS, PAUSE_SECONDS, PAUSED_NODES, STARTUP_SECONDS, rack_size
+from experiments import (
+    LOSS_PERCENTAGES,
+    LOSS_SECONDS,
+    PAUSE_SECONDS,
+    PAUSED_NODES,
+    STARTUP_SECONDS,
+    STARVED_CORES,
+    STARVED_TIMEOUT,
+    rack_size,
+)
 from network import BenchmarkError
 
 ROOT = Path(__file__).resolve().parents[2]
 RESULTS = ROOT / "benches/serf/results.json"
 PROGRAMS = ("Phalanx", "Serf")
-README_ROWS = (
+KEY_ROWS = (
     "killed_process",
     "silent_host",
     "separate_pauses_verdicts",
@@ -24,7 +33,9 @@ README_ROWS = (
     "idle_cpu",
     "resident_memory",
 )
-CHART_ROWS = (*README_ROWS, "lost_rack", "metadata", "idle_traffic", "anonymous_memory")
+README_ROWS = (*KEY_ROWS, "starved_formation")
+# The starved start is left out, since a bar can't show a cluster that never formed.
+CHART_ROWS = (*KEY_ROWS, "lost_rack", "metadata", "idle_traffic", "anonymous_memory")
 
 MARGIN, HEADER_HEIGHT, PANEL_WIDTH, PANEL_HEIGHT, BAR_WIDTH = 20, 76, 360, 76, 220
 CHART_CAPTION = "Medians and ranges, each pair on its own scale. Costs are per node. Shorter is better."
@@ -57,6 +68,18 @@ class Row(NamedTuple):
         return f"{self.median(samples)} ({self.number(min(samples))}–{self.number(max(samples))})"
 
 
+class StarvedRow(Row):
+    """A row whose samples are `None` where the cluster didn't form in time."""
+
+    def summary(self, samples):
+        formed = [sample for sample in samples if sample is not None]
+        if len(formed) == len(samples):
+            return super().summary(samples)
+        failures = f"not within {STARVED_TIMEOUT} s in {len(samples) - len(formed)} of {len(samples)} runs"
+        times = " and ".join(map(self.number, sorted(formed)))
+        return f"{failures}, otherwise {times} {self.unit}" if formed else failures
+
+
 def sections(nodes):
     faults = {
         "separate_pauses": f"{PAUSED_NODES} separate {PAUSE_SECONDS} s pauses",
@@ -74,6 +97,12 @@ def sections(nodes):
         "mistakes": [
             *(Row(f"{fault}_members", f"false deaths, {label}", "", 0) for fault, label in faults.items()),
             *(Row(f"{fault}_verdicts", f"false verdicts, {label}", "", 0) for fault, label in faults.items()),
+        ],
+        "starved start": [
+            StarvedRow("starved_formation", f"forming while sharing {STARVED_CORES} cores", "s", 0),
+            Row("starved_cpu", "CPU time per node, until formed or timed out", "ms", 0),
+            Row("starved_dials", "TCP dials per node, until formed or timed out", "", 0),
+            Row("starved_false_deaths", "false deaths, until formed or timed out", "", 0),
         ],
         "cost per node": [
             Row("initial_cpu", f"CPU time in the first {STARTUP_SECONDS} s", "ms", 0),
@@ -106,9 +135,10 @@ def book_tables(results):
     versions, machine = results["versions"], results["machine"]
     setup = (
         f"Measured on {results['date']} with {results['nodes']} nodes each of Phalanx {versions['Phalanx']} "
-        f"(commit {results['commit']}) and Serf {versions['Serf']} (memberlist {versions['memberlist']}). The machine "
-        f"ran Linux {machine['kernel']} on {machine['cores']} cores ({machine['cpu']}) with {machine['memory_gib']} "
-        f"GiB of memory, and was {results['busy_percent']} % busy during the {results['seconds'] / 60:.0f}-minute run."
+        f"(`dist` build of commit {results['commit']}) and Serf {versions['Serf']} (memberlist "
+        f"{versions['memberlist']}). The machine ran Linux {machine['kernel']} on {machine['cores']} cores "
+        f"({machine['cpu']}) with {machine['memory_gib']} GiB of memory, and was {results['busy_percent']} % busy "
+        f"during the {results['seconds'] / 60:.0f}-minute run."
     )
     counts = {measurement: str(len(samples["Phalanx"])) for measurement, samples in results["samples"].items()}
     tables = [

@@ -69,6 +69,10 @@ class CpuLimit:
         except OSError as error:
             raise cannot_limit(error) from error
 
+    def lift(self):
+        file, unlimited = ("cpu.cfs_quota_us", -1) if CGROUP_ROOT == CGROUP_V1 else ("cpu.max", "max")
+        write_control(self.path / file, unlimited)
+
 
 def write_control(path, value):
     # The file must already exist, or an ordinary directory could pass for a cgroup.
