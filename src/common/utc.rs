@@ -4,6 +4,8 @@ use std::fmt;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
+use time::OffsetDateTime;
+use time::format_description::well_known::Rfc3339;
 
 use super::Timestamp;
 
@@ -22,19 +24,20 @@ impl UtcDateTime {
     /// Returns `None` for any other format, and for dates before 1970.
     #[must_use]
     pub fn parse(text: &str) -> Option<Timestamp> {
-        let time = humantime::parse_rfc3339(text).ok()?;
-        let at = Timestamp::from_secs(time.duration_since(UNIX_EPOCH).ok()?.as_secs());
-        // The round trip rejects fractional and leap seconds, which humantime accepts.
+        let time = OffsetDateTime::parse(text, &Rfc3339).ok()?;
+        let at = Timestamp::from_secs(time.unix_timestamp().try_into().ok()?);
+        // The round trip rejects offsets, fractions and leap seconds, which RFC 3339 allows.
         (Self(at).to_string() == text).then_some(at)
     }
 }
 
 impl fmt::Display for UtcDateTime {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        // Peers can send arbitrary times. humantime fails to format anything past year 9999, which
-        // would make `to_string` panic if the conversion didn't clamp.
-        let time = SystemTime::from(self.0);
-        write!(f, "{}", humantime::format_rfc3339_seconds(time))
+        // Peers can send arbitrary times, and an error here would make `to_string` panic. Neither
+        // step can fail once the time is clamped.
+        let secs = self.0.as_secs().min(SECS_MAX).cast_signed();
+        let time = OffsetDateTime::from_unix_timestamp(secs).map_err(|_| fmt::Error)?;
+        f.write_str(&time.format(&Rfc3339).map_err(|_| fmt::Error)?)
     }
 }
 
@@ -125,6 +128,7 @@ mod tests {
             "2026-1-1T0:0:0Z",
             "2026-01-01T00:00:00.5Z",
             "2026-12-31T23:59:60Z",
+            "2026-01-01T00:00:00+01:00",
         ] {
             assert_eq!(UtcDateTime::parse(text), None, "{text}");
         }

@@ -17,6 +17,7 @@ use crate::member::{ClusterOrigin, Generation, Incarnation, MemberId};
 use crate::refusal::Refusal;
 use crate::wire::correlation_id::CorrelationId;
 use crate::wire::refusal::RefusalCode;
+use phalanx_common::HumanDuration;
 
 /// Defines [`Event`]. Struct variants are written `Name => constructor { … }` and must be marked
 /// `#[non_exhaustive]`, so other packages need the hidden constructor to create them.
@@ -277,14 +278,14 @@ pub struct EventDetails<'a> {
     /// The error behind a refusal, if known.
     pub error: Option<String>,
     /// How long this node will wait before trying to join again.
-    #[serde(with = "humantime_serde")]
+    #[serde(serialize_with = "serialize_duration")]
     pub after: Option<Duration>,
     /// Whether this node was the one that refused the connection.
     pub by_us: Option<bool>,
     /// The id under which both nodes logged the connection.
     pub correlation: Option<CorrelationId>,
     /// How long this node was paused.
-    #[serde(with = "humantime_serde")]
+    #[serde(serialize_with = "serialize_duration")]
     pub duration: Option<Duration>,
     /// How many voters are responding.
     pub responding: Option<usize>,
@@ -296,6 +297,13 @@ pub struct EventDetails<'a> {
     pub cluster: Option<ClusterOrigin>,
     /// The cluster that was absorbed in a merge.
     pub merged: Option<ClusterOrigin>,
+}
+
+fn serialize_duration<S: Serializer>(
+    duration: &Option<Duration>,
+    serializer: S,
+) -> Result<S::Ok, S::Error> {
+    duration.map(HumanDuration).serialize(serializer)
 }
 
 impl Event {
