@@ -12,7 +12,7 @@ nodes:
   tls: true
 timeline:
   - {at: 10s, crash: n1}
-  - {id: split, at: 20s, partition: [n2..n4, n5..n7], for: 70s}
+  - {id: split, at: 20s, partition: [n1, n2..n4, n5..n7], for: 70s}
   - {at: 35s, restart: {nodes: n5, down: 2s}}
   - {at: 50s, restart: {nodes: n6, down: 2s}}
   - {at: 65s, restart: {nodes: n7, down: 2s}}

@@ -60,7 +60,7 @@ pub use spec::scenario::{
     GroupSpec, NetworkSpec, NodesSpec, Scenario, ScenarioCost, StartSchedule,
 };
 pub use spec::selector::{NodeSelector, NodeSpec};
-pub use spec::settings::ConfigOverrides;
+pub use spec::settings::{ConfigOverrides, setting_advice};
 pub use spec::timed::TimedEntry;
 pub use spec::timeline::{FaultSchedule, TimeRef, TimelineEntry};
 pub use spec::units::{BitRate, ByteSize, DurationSpec, Percentage, Ppm};

@@ -307,6 +307,32 @@ const ERRORS: &[(&str, &str, &str)] = &[
         "expect:\n  finally: [{refused: {who: n1, code: Nope}}]",
         "10: unknown name Nope",
     ),
+    (
+        "n1..n2, rest",
+        "n1, n2",
+        "8: the partition must list every node, but n3 is missing; add `rest`",
+    ),
+    (
+        "n1..n2, rest",
+        "minority, majority",
+        "8: the partition must list every node",
+    ),
+    (
+        "{count: 4}",
+        "{count: 4, config: {zeebe: {broker: {cluster.initialContactPoints: ['a:1']}}}}",
+        "6: zeebe.broker.cluster.initialContactPoints is not simulated; use `nodes.contacts`",
+    ),
+    (
+        "{count: 4}",
+        "{groups: [{name: a, count: 3}, \
+         {name: b, count: 1, role: gateway, config: {zeebe.broker.cluster.clusterId: b}}]}",
+        "6: zeebe.broker.cluster.clusterId has no effect because none of these nodes is a broker",
+    ),
+    (
+        "partition: [n1..n2, rest], for: 20s",
+        "restart: {nodes: n1, config: {zeebe.broker.network.security.reloadInterval: 1s}}",
+        "8: zeebe.broker.network.security.reloadInterval is not simulated",
+    ),
     ("n1..n2, rest", "n1..n9, rest", "8: n1..n9 does not match"),
     (
         "split.end",

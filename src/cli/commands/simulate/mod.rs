@@ -18,6 +18,8 @@ use serde_json::json;
 
 use crate::term::exit::{CommandError, CommandResult, ExitStatus};
 use crate::term::output::{OutputFormat, print, print_json};
+use phalanx_common::escape_line;
+use phalanx_config::{LOG_LEVEL_VARIABLE, environment, schema};
 use phalanx_simulation::scenario;
 use report::SeedSweepReporter;
 
@@ -90,6 +92,7 @@ pub(crate) fn run(args: &SimulateArgs) -> CommandResult {
     if args.schema {
         return print(scenario::SCHEMA.trim_end());
     }
+    warn_of_variables();
     let scenarios = files::load(&args.files)
         .map_err(|problems| CommandError::all(ExitStatus::Usage, problems))?;
     if args.check {
@@ -111,6 +114,24 @@ pub(crate) fn run(args: &SimulateArgs) -> CommandResult {
     let mut reporter = SeedSweepReporter::new(args, &jobs);
     seed_sweep::run_all(&jobs, args, |job, result| reporter.record(job, &result));
     reporter.finish(&jobs)
+}
+
+/// Warns about each `ZEEBE_…` variable. A run must depend only on its file and seed, so that anyone
+/// can reproduce it.
+fn warn_of_variables() {
+    for (name, _) in environment() {
+        if !name.to_ascii_uppercase().starts_with("ZEEBE") || name == LOG_LEVEL_VARIABLE {
+            continue;
+        }
+        let advice = match schema::find_key(&name) {
+            Some(key) => scenario::setting_advice(key),
+            None => "settings belong under `nodes.config`".to_owned(),
+        };
+        let name = escape_line(&name);
+        eprintln!(
+            "warning: {name} is ignored because simulations only read the scenario; {advice}"
+        );
+    }
 }
 
 #[cfg(test)]

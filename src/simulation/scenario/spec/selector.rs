@@ -191,7 +191,7 @@ pub(crate) struct NodeTable(Vec<Arc<NodeSpec>>);
 pub struct NodeSpec {
     /// Whether the node is a broker or a gateway.
     pub role: Role,
-    /// Whether the node uses TLS. This takes precedence over `config`.
+    /// Whether the node uses TLS, unless `config` says otherwise.
     pub tls: bool,
     /// Layers of settings, with later layers overriding earlier ones.
     pub config: Vec<ConfigOverrides>,
@@ -317,6 +317,14 @@ impl NodeTable {
             }
         }
         groups
+    }
+
+    /// Returns a node that `sets` can leave out, whether always or only for some seeds.
+    pub(crate) fn find_unlisted(&self, sets: &[NodeSelector]) -> Option<NodeId> {
+        let terms = sets.iter().flat_map(|set| &set.0);
+        let fixed = NodeSelector(terms.filter(|term| !term.is_random()).cloned().collect());
+        let listed = self.select(&fixed, &mut SimRng::new(1, "validation"));
+        NodeId::first(self.len()).find(|node| listed.binary_search(node).is_err())
     }
 
     fn select_excluding(

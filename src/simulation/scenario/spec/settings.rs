@@ -1,9 +1,10 @@
 //! Node settings, which scenarios write in the same syntax as a configuration file.
 
+use std::iter;
 use std::path::Path;
 
 use serde::{Deserialize, Serialize};
-use serde_json::Value as Json;
+use serde_json::{Value as Json, json};
 use serde_saphyr::Spanned;
 
 use super::selector::{NodeSpec, NodeTable, node_number};
@@ -11,29 +12,38 @@ use super::validate::ScenarioLineError;
 use crate::NodeId;
 use crate::model::rng::SimRng;
 use crate::scenario::ScenarioCase;
-use phalanx_config::schema::table;
+use phalanx_config::schema::{self, Group, SettingKey, SettingSpec, table};
 use phalanx_config::source::yaml::{YamlContent, YamlKey, YamlNode};
 use phalanx_config::{ConfigError, FilePosition, LoadedConfig};
 use phalanx_gossip::member::{MemberId, Role};
 
-/// Settings in configuration file syntax.
+/// Settings in configuration file syntax. Settings that the simulator would ignore are rejected.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct ConfigOverrides(#[cfg_attr(test, schemars(with = "Json"))] pub Spanned<Json>);
 
 impl ConfigOverrides {
-    /// Rejects top-level keys that aren't Phalanx settings. A configuration file may be shared with
-    /// other programs, but a scenario never is.
-    pub(crate) fn find_error(&self) -> Option<ScenarioLineError> {
-        let name = self
-            .0
-            .value
-            .as_object()?
-            .keys()
-            .find(|name| !name.starts_with("zeebe"))?;
-        let message =
-            format!("unknown setting {name}; settings start with zeebe.broker or zeebe.gateway");
-        Some((self.0.referenced.line(), message))
+    /// Rejects settings that would have no effect on simulated nodes with the given `roles`. A
+    /// configuration file may be shared with other programs, but a scenario never is.
+    pub(crate) fn find_error(&self, roles: &[Role]) -> Option<ScenarioLineError> {
+        let line = self.0.referenced.line();
+        let mut names = self.0.value.as_object()?.keys();
+        if let Some(name) = names.find(|name| !name.starts_with("zeebe")) {
+            let message = format!(
+                "unknown setting {name}; settings start with zeebe.broker or zeebe.gateway"
+            );
+            return Some((line, message));
+        }
+        known_keys(&self.0.value, "").into_iter().find_map(|key| {
+            let problem = match (advice_if_unsimulated(key), key.section) {
+                (Some(advice), _) => format!("is not simulated; {advice}"),
+                (None, Some(role)) if !roles.contains(&role) => {
+                    format!("has no effect because none of these nodes is a {role}")
+                }
+                (None, _) => return None,
+            };
+            Some((line, format!("{} {problem}", key.path)))
+        })
     }
 
     /// Converts the settings into the tree that the config loader expects. Every setting is given
@@ -43,6 +53,67 @@ impl ConfigOverrides {
         let [line, column] = [start.line(), start.column()].map(|at| at.max(1) as usize);
         node(&self.0.value, FilePosition { line, column })
     }
+}
+
+/// Returns the settings in `value`, whose keys are relative to `path`. Unknown names are left for
+/// the config loader to report.
+fn known_keys(value: &Json, path: &str) -> Vec<&'static SettingKey> {
+    match value {
+        Json::Object(entries) => entries
+            .iter()
+            .flat_map(|(name, value)| known_keys(value, &format!("{path}{name}.")))
+            .collect(),
+        _ => Vec::from_iter(schema::find_key(path.trim_end_matches('.'))),
+    }
+}
+
+/// Tells the user how to give a simulated node the setting `key`, or why they can't.
+#[doc(hidden)]
+#[must_use]
+pub fn setting_advice(key: &SettingKey) -> String {
+    match advice_if_unsimulated(key) {
+        Some(advice) => advice.to_owned(),
+        None => format!("set {} under `nodes.config`", key.path),
+    }
+}
+
+/// Returns what to do instead of using `key`, unless the simulator applies it. The applied settings
+/// are the ones listed, so a new setting outside the membership group is rejected by default.
+fn advice_if_unsimulated(key: &SettingKey) -> Option<&'static str> {
+    let applied: [&SettingSpec; _] = [
+        &table::CLIENT_AUTH,
+        &table::CLUSTER_ID,
+        &table::CLUSTER_NAME,
+        &table::CLUSTER_SIZE,
+        &table::DIAL_BACK,
+        &table::HANDSHAKE_TIMEOUT,
+        &table::HOSTNAME_VERIFICATION,
+        &table::JOIN_RETRY_REFUSED,
+        &table::METADATA,
+        &table::ON_CERTIFICATE_EXPIRY,
+        &table::PEER_COMMON_NAME,
+        &table::PEER_DNS,
+        &table::PEER_IP,
+        &table::PEER_URI,
+        &table::READY_MEMBERS,
+        &table::TLS_ENABLED,
+        &table::TOKEN,
+        &table::UDP_ENABLED,
+        &table::VOTERS,
+    ];
+    Some(match key.spec.group {
+        Group::Membership => return None,
+        _ if applied.iter().any(|row| key.is(row)) => return None,
+        _ if key.is(&table::CONTACT_POINTS) => "use `nodes.contacts`",
+        _ if key.is(&table::TOKEN_FILE) => "set the token itself under `nodes.config`",
+        _ if key.is(&table::ZONE) => "use a group's `zone`",
+        Group::Security => "use `nodes.certificate` and the `certificate` fault",
+        Group::Cluster => "the simulator assigns member ids",
+        Group::Network | Group::InternalApi => {
+            "the simulator assigns addresses, and has no sockets or application messages"
+        }
+        Group::Management | Group::ManagementTls => "simulated nodes have no management port",
+    })
 }
 
 fn node(value: &Json, at: FilePosition) -> YamlNode {
@@ -110,23 +181,21 @@ impl NodeSpec {
         overrides: Option<&ConfigOverrides>,
         file: &Path,
     ) -> Result<LoadedConfig, ConfigError> {
-        let variables = [
-            (table::CERTIFICATE_CHAIN_PATH.key(self.role), "node.pem"),
-            (table::PRIVATE_KEY_PATH.key(self.role), "node.key"),
-            (table::TLS_ENABLED.key(self.role), "true"),
-        ];
-        let environment = variables
-            .iter()
-            .take(if self.tls { 3 } else { 2 })
-            .map(|(key, value)| (key.variable.clone(), (*value).to_owned()));
-        let trees: Vec<YamlNode> = self
-            .config
-            .iter()
-            .chain(overrides)
-            .map(ConfigOverrides::tree)
+        let path = |row: &SettingSpec| row.key(self.role).path.clone();
+        let mut base = json!({
+            path(&table::CERTIFICATE_CHAIN_PATH): "node.pem",
+            path(&table::PRIVATE_KEY_PATH): "node.key",
+        });
+        if self.tls {
+            base[path(&table::TLS_ENABLED)] = true.into();
+        }
+        let base = node(&base, FilePosition { line: 1, column: 1 });
+        let layers = self.config.iter().chain(overrides);
+        let trees: Vec<YamlNode> = iter::once(base)
+            .chain(layers.map(ConfigOverrides::tree))
             .collect();
         let mappings: Vec<&YamlNode> = trees.iter().collect();
-        let mut loaded = phalanx_config::load_mappings(self.role, file, &mappings, environment)?;
+        let mut loaded = phalanx_config::load_mappings(self.role, file, &mappings, iter::empty())?;
         // `clusterSize` numbers voters from 0, but scenarios number brokers from 1.
         if !has_listed_voters(&loaded) {
             for (voter, number) in loaded.node.voters.iter_mut().zip(0..) {
@@ -148,5 +217,54 @@ impl ScenarioCase {
             };
             (member, contacts)
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::scenario::LoadedScenario;
+    use phalanx_node::membership_options;
+
+    /// Returns everything that a node with this `config` passes to the simulated network.
+    fn simulated(tls: bool, config: &str) -> Result<String, String> {
+        let file = Path::new("a.yaml");
+        let text = format!("nodes: {{count: 1, tls: {tls}, config: {{{config}}}}}");
+        let loaded = LoadedScenario::parse(&text, file).map_err(|error| error.to_string())?;
+        let spec = &loaded.node_table[NodeId(0)];
+        let node = spec.settings(None, file).unwrap().node;
+        let security = (
+            node.credentials.is_some(),
+            node.token.is_some(),
+            node.tls.client_auth,
+            node.tls.peer_identity.clone(),
+        );
+        let options = membership_options(node, ([10, 0, 0, 1], 1).into(), None, None);
+        Ok(format!("{security:?} {options:?}"))
+    }
+
+    #[test]
+    fn every_setting_is_applied_or_rejected() {
+        let values =
+            "1 7 7s true false a=b off require required evict 12345678 10.0.0.1 spiffe://a/b";
+        let default = simulated(true, "").unwrap();
+        for key in schema::keys() {
+            let with = |value| simulated(true, &format!("{}: '{value}'", key.path));
+            let is_rejected = with("1").is_err_and(|error| {
+                ["is not simulated", "is a gateway", "unknown setting"]
+                    .iter()
+                    .any(|reason| error.contains(reason))
+            });
+            let has_effect = |value| with(value).is_ok_and(|node| node != default);
+            assert!(is_rejected || values.split(' ').any(has_effect), "{key}");
+        }
+    }
+
+    #[test]
+    fn tls_setting_overrides_tls_key() {
+        for tls in [false, true] {
+            let config = format!("zeebe.broker.network.security.enabled: {tls}");
+            assert_eq!(simulated(!tls, &config), simulated(tls, ""));
+        }
     }
 }

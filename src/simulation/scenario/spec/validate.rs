@@ -8,12 +8,12 @@ use std::path::Path;
 use super::expectations::StatePredicate;
 use super::fault::{FaultSpec, SetMetadata};
 use super::scenario::Scenario;
-use super::selector::NodeTable;
+use super::selector::{NodeTable, node_number};
 use super::settings::ConfigOverrides;
 use super::timeline::{TimeRef, TimelineEntry};
 use crate::model::rng::SimRng;
 use crate::scenario::suggest;
-use phalanx_gossip::member::Metadata;
+use phalanx_gossip::member::{Metadata, Role};
 use phalanx_gossip::wire::refusal::RefusalCode;
 
 const NODES_MAX: u64 = 100_000;
@@ -39,24 +39,22 @@ pub(crate) fn check(
         return Err((line_of(key), message));
     }
     let node_table = NodeTable::new(&scenario.nodes);
-    for (_, member) in node_table.groups() {
-        if let Some(mistake) = member.config.iter().find_map(ConfigOverrides::find_error) {
-            return Err(mistake);
-        }
-    }
     check_selectors(scenario, &node_table, line_of("nodes"), line_of("network"))?;
+    check_settings(scenario, &node_table)?;
     check_time_refs(scenario)?;
     for entry in &scenario.timeline {
         if let Some(message) = entry.find_error(scenario) {
             return Err((entry.line, message.to_owned()));
         }
-        if let FaultSpec::Restart(restart) = &entry.what
-            && let Some(mistake) = restart
-                .config
-                .as_ref()
-                .and_then(ConfigOverrides::find_error)
+        if let FaultSpec::Partition(sets) = &entry.what
+            && let Some(node) = node_table.find_unlisted(sets)
         {
-            return Err(mistake);
+            let message = format!(
+                "the partition must list every node, but n{} is missing; add `rest` for the \
+                 remaining nodes",
+                node_number(node)
+            );
+            return Err((entry.line, message));
         }
         if let FaultSpec::Metadata(SetMetadata { key, value, .. }) = &entry.what {
             let value = value.as_deref().unwrap_or_default();
@@ -74,6 +72,32 @@ pub(crate) fn check(
         require_known(&refused.code, &codes).map_err(|message| (line, message))?;
     }
     Ok(node_table)
+}
+
+/// Checks that every `config` only contains settings that apply to its nodes.
+fn check_settings(scenario: &Scenario, node_table: &NodeTable) -> Result<(), ScenarioLineError> {
+    let check = |config: &Option<ConfigOverrides>, roles: &[Role]| {
+        let error = config.as_ref().and_then(|config| config.find_error(roles));
+        error.map_or(Ok(()), Err)
+    };
+    let all_roles: Vec<_> = node_table.groups().map(|(_, spec)| spec.role).collect();
+    check(&scenario.nodes.config, &all_roles)?;
+    for (group, role) in scenario.nodes.groups.iter().zip(&all_roles) {
+        check(&group.config, &[*role])?;
+    }
+    for entry in &scenario.timeline {
+        let FaultSpec::Restart(restart) = &entry.what else {
+            continue;
+        };
+        let roles = if restart.nodes.is_random() {
+            all_roles.clone()
+        } else {
+            let nodes = node_table.select(&restart.nodes, &mut SimRng::new(1, "validation"));
+            nodes.iter().map(|node| node_table[*node].role).collect()
+        };
+        check(&restart.config, &roles)?;
+    }
+    Ok(())
 }
 
 /// Checks that selectors only refer to nodes that exist, and that expectations select at least one.

@@ -136,6 +136,27 @@ fn simulate_check_lists_scenarios_as_json() {
 }
 
 #[test]
+fn simulate_names_scenario_key_for_ignored_variables() {
+    let file = repository().join("simulations/partitions/bridge-node.yaml");
+    for (variable, advice) in [
+        (
+            "ZEEBE_BROKER_CLUSTER_MEMBERSHIP_PROBEINTERVAL",
+            "set zeebe.broker.cluster.membership.probeInterval under `nodes.config`\n",
+        ),
+        (
+            "ZEEBE_BROKER_CLUSTER_INITIALCONTACTPOINTS",
+            "use `nodes.contacts`\n",
+        ),
+    ] {
+        let mut command = phalanx(&[(variable, "1".to_owned())]);
+        let (code, _, err) = run(command.args(["simulate", "--check"]).arg(&file));
+        assert_eq!(code, Some(0), "{err}");
+        let start = format!("warning: {variable} is ignored");
+        assert!(err.starts_with(&start) && err.ends_with(advice), "{err}");
+    }
+}
+
+#[test]
 fn startup_error_uses_configured_log_format() {
     let directory = tempfile::tempdir().unwrap();
     let config = directory.path().join("config.yaml");
