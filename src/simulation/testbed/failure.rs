@@ -7,7 +7,8 @@
 
 use std::any::Any;
 use std::cell::RefCell;
-use std::panic::{self, PanicHookInfo};
+use std::panic::{self, Location, PanicHookInfo};
+use std::path::{Component, Path, PathBuf};
 use std::sync::{Arc, OnceLock, Weak};
 
 use parking_lot::Mutex;
@@ -111,7 +112,7 @@ impl FirstFailure {
 
     fn record_panic(&self, info: &PanicHookInfo<'_>) {
         self.record(Failure {
-            location: info.location().map(ToString::to_string),
+            location: info.location().map(describe_location),
             ..Failure::from_panic(info.payload())
         });
     }
@@ -138,4 +139,19 @@ impl FirstFailure {
     pub(super) async fn wait(&self) {
         self.has_failed.notified().await;
     }
+}
+
+/// Formats a location without the `dir/..` detours that appear when a target's source lies outside
+/// its package.
+fn describe_location(location: &Location<'_>) -> String {
+    let mut file = PathBuf::new();
+    for part in Path::new(location.file()).components() {
+        if part == Component::ParentDir && file.file_name().is_some() {
+            file.pop();
+        } else {
+            file.push(part);
+        }
+    }
+    let (line, column) = (location.line(), location.column());
+    format!("{}:{line}:{column}", file.display())
 }

@@ -206,6 +206,10 @@ fn partition_test_finds_stale_value() {
         cache_drops_value_overwritten_during_partition,
     );
     assert!(text.contains(" is still green"), "{text}");
+    assert!(
+        text.contains(", at tests"),
+        "the path should be direct: {text}"
+    );
 }
 
 /// The tutorial shows this run's failure message and report.

@@ -93,6 +93,10 @@ fn assert_connectivity_check(page: &BrowserPage) {
         "2 reaches and trusts 1",
     ];
     wait_for_cells(page, "verifies", &verified);
+    let legend = page.text(".pairs .legend");
+    for sign in page.text("#matrix").matches(|c: char| !c.is_ascii()) {
+        assert!(legend.contains(sign), "expected {sign} in: {legend}");
+    }
 }
 
 /// A plaintext broker tries to join the TLS cluster.
