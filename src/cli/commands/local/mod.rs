@@ -49,7 +49,8 @@ pub(crate) struct LocalClusterArgs {
     /// Form the cluster, shut it down and exit. Exits with 1 after 15 seconds without progress.
     #[arg(long)]
     check: bool,
-    /// Give node i port N+10i and management port N+10i+5 (default: free ports).
+    /// Give node i port N+10i and management port N+10i+5 (default: 26502+10i and 9600+10i, or
+    /// free ports if those are taken or with --check).
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..))]
     base_port: Option<u16>,
     /// Keep logs even on success.
@@ -80,7 +81,7 @@ async fn run_cluster(
     err: &NonBlockingWriter,
 ) -> CommandResult {
     let signals = SignalListener::new()?;
-    let plan = LocalClusterPlan::new(args.nodes, args.base_port, args.tls)?;
+    let plan = LocalClusterPlan::new(args)?;
     match plan.check_settings() {
         Ok(warnings) => {
             for warning in warnings {
@@ -294,8 +295,8 @@ impl LocalCluster<'_> {
         let hint = if is_check {
             "Logs are deleted on success unless you pass --keep.\n".to_owned()
         } else {
-            let admin = self.plan.nodes[0].admin;
-            format!("Open a dashboard in a browser, or run: phalanx members --admin {admin}\n")
+            let command = self.plan.members_command();
+            format!("Open a dashboard in a browser, or run: {command}\n")
         };
         format!(
             "{}\n\n{}{hint}Logs: {}\n",

@@ -2,7 +2,7 @@
 
 use std::fs::File;
 use std::io;
-use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
+use std::net::{Ipv4Addr, SocketAddr, TcpListener, UdpSocket};
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::{env, fs, process};
@@ -10,11 +10,12 @@ use std::{env, fs, process};
 use tokio::net::TcpSocket;
 use tokio::process::{Child, Command};
 
+use super::LocalClusterArgs;
 use super::overrides::Overrides;
 use crate::term::exit::{CommandError, ExitStatus};
 use crate::term::output::one_line;
 use phalanx_config::schema::{SettingKey, SettingSpec, table};
-use phalanx_config::{ConfigError, Diagnostic, environment};
+use phalanx_config::{AdminConfig, ConfigError, Diagnostic, ResolvedSettings, environment};
 use phalanx_gossip::member::Role;
 use phalanx_node::wall_clock;
 use phalanx_trust::DevCertificates;
@@ -30,6 +31,8 @@ pub(super) struct LocalClusterPlan {
     /// Keeps the ports reserved while the cluster runs, so that a running node can't take a port
     /// meant for a node that is still starting.
     _reserved_ports: Vec<TcpSocket>,
+    /// Keeps another `phalanx local` away from the default ports while this one uses them.
+    _default_ports_lock: Option<UdpSocket>,
 }
 
 pub(super) struct LocalNodePlan {
@@ -43,12 +46,18 @@ pub(super) struct LocalNodePlan {
 }
 
 impl LocalClusterPlan {
-    /// Picks ports, creates the directory and generates certificates if `tls` is set.
-    pub(super) fn new(size: u16, base_port: Option<u16>, tls: bool) -> Result<Self, CommandError> {
+    /// Picks ports, creates the directory and generates certificates if TLS is enabled.
+    pub(super) fn new(args: &LocalClusterArgs) -> Result<Self, CommandError> {
+        let (size, tls) = (args.nodes, args.tls);
         let mut reserved = Vec::new();
-        let ports = match base_port {
-            Some(base) => numbered_ports(base, size)?,
-            None => (0..size)
+        // A check is over before anyone could query it, so it has no use for well-known ports.
+        let wants_defaults = args.base_port.is_none() && !args.check;
+        let defaults = wants_defaults.then(|| default_ports(size)).flatten();
+        let (defaults, lock) = defaults.unzip();
+        let ports = match (args.base_port, defaults) {
+            (Some(base), _) => numbered_ports(base, size)?,
+            (None, Some(ports)) => ports,
+            (None, None) => (0..size)
                 .map(|_| Ok((free_port(&mut reserved)?, free_port(&mut reserved)?)))
                 .collect::<io::Result<_>>()
                 .map_err(|error| {
@@ -99,6 +108,7 @@ impl LocalClusterPlan {
             directory,
             overrides,
             _reserved_ports: reserved,
+            _default_ports_lock: lock,
         })
     }
 
@@ -110,6 +120,17 @@ impl LocalClusterPlan {
         let chosen = self.nodes[0].variables.iter();
         let chosen = chosen.map(|(name, value)| ((*name).to_owned(), value.clone()));
         Ok(phalanx_config::load(Role::Broker, None, inherited.chain(chosen))?.warnings)
+    }
+
+    /// Returns a command that lists the cluster's members, without `--admin` if it isn't needed.
+    pub(super) fn members_command(&self) -> String {
+        let admin = self.nodes[0].admin;
+        let is_default = Some(admin.port()) == AdminConfig::default().port;
+        if is_default && env::var_os("PHALANX_ADMIN").is_none() {
+            "phalanx members".to_owned()
+        } else {
+            format!("phalanx members --admin {admin}")
+        }
     }
 
     /// Removes the logs and their directory.
@@ -202,6 +223,26 @@ fn numbered_ports(base: u16, nodes: u16) -> Result<Vec<(u16, u16)>, CommandError
     }
     let ports = (0..nodes).map(|node| base + 10 * node);
     Ok(ports.map(|port| (port, port + 5)).collect())
+}
+
+/// Returns each node's cluster port and management port, counting up from a broker's defaults, or
+/// `None` if any of them is in use.
+///
+/// The nodes only bind their ports later, so two commands could both find them free. The returned
+/// socket acts as a lock by holding the first management port's otherwise unused UDP counterpart.
+fn default_ports(nodes: u16) -> Option<(Vec<(u16, u16)>, UdpSocket)> {
+    let port = ResolvedSettings::default().get(&table::PORT);
+    let admin_port = AdminConfig::default().port?;
+    let lock = UdpSocket::bind(loopback(admin_port)).ok()?;
+    let ports: Vec<_> = (0..nodes)
+        .map(|node| (port + 10 * node, admin_port + 10 * node))
+        .collect();
+    let is_free = |&(port, admin_port): &(u16, u16)| {
+        UdpSocket::bind(loopback(port)).is_ok()
+            && TcpListener::bind(loopback(port)).is_ok()
+            && TcpListener::bind(loopback(admin_port)).is_ok()
+    };
+    ports.iter().all(is_free).then_some((ports, lock))
 }
 
 /// Finds a port that is free for both TCP and UDP.

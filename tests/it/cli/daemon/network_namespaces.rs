@@ -249,6 +249,35 @@ fn run_with_stdin(program: &[&str], text: &str) -> Result<(), String> {
     }
 }
 
+/// Only a namespace guarantees that the default ports are free.
+#[test]
+fn local_cluster_takes_default_ports_if_free() {
+    let Some(network) = NamespaceNetwork::new(1, &[]) else {
+        return;
+    };
+    let directory = tempfile::tempdir().unwrap();
+    let start = |name: &str| {
+        let variables = [("TMPDIR", directory.path().display().to_string())];
+        let mut command = network.phalanx(1, &["local", "--nodes", "1"], &variables);
+        let local = ChildProcess::spawn(name, &mut command, directory.path());
+        let text = wait_until("the node is alive", TIMEOUT, || {
+            let text = String::from_utf8(local.stdout()).unwrap();
+            if text.contains("alive") {
+                Ok(text)
+            } else {
+                Err(text)
+            }
+        });
+        (local, text)
+    };
+    let (_first, text) = start("first");
+    assert!(text.contains("run: phalanx members\n"), "{text}");
+    let (_, members, err) = run(&mut network.phalanx(1, &["members"], &[]));
+    assert!(members.contains("127.0.0.1:26502"), "{members}{err}");
+    let (_second, text) = start("second");
+    assert!(text.contains("run: phalanx members --admin "), "{text}");
+}
+
 #[test]
 fn cluster_forms_without_default_route() {
     let addrs = ["172.17.0.1/16 dev docker0", "10.77.0.N/24 dev eth0"];
