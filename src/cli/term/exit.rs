@@ -3,10 +3,14 @@
 use std::env;
 use std::process::ExitCode;
 
+use clap::error::ContextKind;
+
 use super::error::ErrorReport;
 use super::output::warnings;
 use super::terminal::wrap;
 use phalanx_config::ConfigError;
+use phalanx_config::schema::table;
+use phalanx_gossip::member::Role;
 
 /// How a command failed. The numeric codes are part of the public interface.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -145,6 +149,9 @@ pub(crate) fn usage(error: &clap::Error) -> CommandResult {
         );
         return Err(CommandError::usage(report));
     }
+    if let Some(report) = explain_guess(error) {
+        return Err(CommandError::usage(report));
+    }
     // If the terminal is gone, there is nowhere to report that.
     let _ = error.print();
     if error.use_stderr() {
@@ -152,4 +159,32 @@ pub(crate) fn usage(error: &clap::Error) -> CommandResult {
     } else {
         Ok(())
     }
+}
+
+/// Recognises a newcomer's likely guesses, for which clap's closest spelling would be no help.
+fn explain_guess(error: &clap::Error) -> Option<ErrorReport> {
+    let command = env::args_os().nth(1)?;
+    let command = command.to_str()?;
+    let role = match command {
+        "run" | "serve" | "start" | "up" => {
+            let help = "run one node with `phalanx broker` or `phalanx gateway`, or a demo cluster \
+                with `phalanx local`";
+            return Some(ErrorReport::new(
+                format!("unknown command '{command}'"),
+                help,
+            ));
+        }
+        "agent" | "broker" => Role::Broker,
+        "gateway" => Role::Gateway,
+        _ => return None,
+    };
+    let flag = error.get(ContextKind::InvalidArg)?.to_string();
+    flag.starts_with("--tls").then(|| {
+        let switch = &table::TLS_ENABLED.key(role).variable;
+        let help = format!("TLS is a setting; set {switch}=true and provide a certificate and key");
+        ErrorReport {
+            note: Some("`phalanx certs dev --help` explains how to generate them".to_owned()),
+            ..ErrorReport::new(format!("unknown flag '{flag}'"), help)
+        }
+    })
 }

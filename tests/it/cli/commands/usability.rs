@@ -53,6 +53,26 @@ fn invalid_admin_address_is_usage_error() {
 }
 
 #[test]
+fn likely_guesses_get_a_hint() {
+    for (line, hint) in [
+        ("start", "`phalanx broker`"),
+        ("broker --tls", "ZEEBE_BROKER_NETWORK_SECURITY_ENABLED=true"),
+        (
+            "gateway --tls-cert=a.pem",
+            "ZEEBE_GATEWAY_CLUSTER_SECURITY_ENABLED=true",
+        ),
+        ("broker --bnid", "'--bind'"),
+    ] {
+        let (code, _, err) = run(phalanx(&[]).args(line.split(' ')));
+        assert_eq!(code, Some(2), "{line}: {err}");
+        assert!(
+            err.contains(hint) && !err.contains("status"),
+            "{line}: {err}"
+        );
+    }
+}
+
+#[test]
 fn missing_certificate_file_is_usage_error() {
     for command in ["inspect", "check"] {
         let (code, _, err) = run(phalanx(&[]).args(["certs", command, "missing.pem"]));
