@@ -102,7 +102,7 @@ impl<'a> ConfigValidator<'a> {
             for row in setting.key.spec.conflicts() {
                 let other = self.setting(row);
                 if other.is_set() {
-                    let text = format!("conflicts with {}", other.key);
+                    let text = format!("conflicts with {}", other.name(&setting.source));
                     self.error(setting, text, "remove one of them");
                 }
             }
@@ -143,7 +143,7 @@ impl<'a> ConfigValidator<'a> {
                 "expects {brokers} brokers, but without contact points this broker will stay alone \
                  until another one connects to it"
             );
-            let contacts = self.setting(&table::CONTACT_POINTS).key;
+            let contacts = self.setting(&table::CONTACT_POINTS).name(&size.source);
             self.warning(size, text, &format!("list all brokers in {contacts}"));
         }
     }
@@ -174,8 +174,8 @@ impl<'a> ConfigValidator<'a> {
             match port.checked_add(shift) {
                 Some(shifted) => *port = shifted,
                 None => {
-                    let key = self.setting(row).key;
-                    let text = format!("would shift {key} from {port} to above 65535");
+                    let name = self.setting(row).name(&offset.source);
+                    let text = format!("would shift {name} from {port} to above 65535");
                     self.error(offset, text, "lower the port or the offset");
                 }
             }
@@ -197,7 +197,10 @@ impl<'a> ConfigValidator<'a> {
         for (contact, (_, source)) in urls.iter().zip(&contacts.values) {
             let implies_tls = contact.scheme.map(|scheme| scheme == ContactScheme::Tls);
             if implies_tls.is_some_and(|implies_tls| implies_tls != node.require_tls) {
-                let text = format!("the scheme in {contact} conflicts with {}", switch.key);
+                let text = format!(
+                    "the scheme in {contact} conflicts with {}",
+                    switch.name(source)
+                );
                 let remedy = "use tls:// only with TLS enabled and tcp:// only without it";
                 let error = Diagnostic::new(Some(contacts.key), source, text, remedy);
                 self.diagnostics.errors.push(error);
@@ -227,7 +230,11 @@ impl<'a> ConfigValidator<'a> {
         {
             let text =
                 format!("overrides the contact points at {source}, so the node has no join token");
-            self.warning(contacts, text, &format!("set {}", token.key));
+            self.warning(
+                contacts,
+                text,
+                &format!("set {}", token.name(&contacts.source)),
+            );
         }
     }
 
@@ -287,7 +294,7 @@ impl<'a> ConfigValidator<'a> {
         {
             let timeout = self.setting(&table::HEARTBEAT_TIMEOUT);
             let interval = self.setting(&table::HEARTBEAT_INTERVAL);
-            let text = format!("must be longer than {}", interval.key);
+            let text = format!("must be longer than {}", interval.name(&timeout.source));
             self.error(timeout, text, "raise the timeout or lower the interval");
         }
         let params = &node.membership;
@@ -301,26 +308,25 @@ impl<'a> ConfigValidator<'a> {
     /// Reports settings that require TLS as errors, and those that merely have no effect without it
     /// as warnings.
     fn tls_disabled(&mut self, node: &mut NodeConfig) {
-        let switch = self.setting(&table::TLS_ENABLED).key;
+        let switch = self.setting(&table::TLS_ENABLED);
         if node.transport == Transport::Quic {
+            let transport = self.setting(&table::TRANSPORT);
+            let switch = switch.name(&transport.source);
             let text = format!("quic requires TLS, but {switch} is false");
-            self.error(
-                self.setting(&table::TRANSPORT),
-                text,
-                "enable TLS or use tcp",
-            );
+            self.error(transport, text, "enable TLS or use tcp");
         }
-        let text = if self.diagnostics.is_embedded {
+        let effect = if self.diagnostics.is_embedded {
             // The rules are kept, since they must apply if the application enables TLS.
-            format!("TLS is off unless the application enables it, because {switch} is false")
+            "TLS is off unless the application enables it,"
         } else {
             node.tls = TlsConfig::default();
-            format!("has no effect because {switch} is false")
+            "has no effect"
         };
         for setting in self.settings.iter() {
             let key = setting.key;
             if key.needs_tls() && setting.values().ne(Setting::default_of(key).values()) {
-                self.warning(setting, &text, "set that to true if you want TLS");
+                let text = format!("{effect} because {} is false", switch.name(&setting.source));
+                self.warning(setting, text, "set that to true if you want TLS");
             }
         }
     }
@@ -342,7 +348,10 @@ impl<'a> ConfigValidator<'a> {
             // An invalid value has already been reported, so don't also report it as missing.
             let is_wrong = |error: &Diagnostic| error.setting.is_some_and(|key| key.is(row));
             if !self.diagnostics.errors.iter().any(is_wrong) {
-                let text = format!("TLS is enabled, but {} is not set", self.setting(row).key);
+                let text = format!(
+                    "TLS is enabled, but {} is not set",
+                    self.setting(row).name(&switch.source)
+                );
                 self.error(switch, text, "point it to a PEM file or disable TLS");
             }
         }
@@ -357,7 +366,7 @@ impl<'a> ConfigValidator<'a> {
         for row in [&table::SSL_CERTIFICATE, &table::SSL_PRIVATE_KEY] {
             let file = self.setting(row);
             if !store.is_set() && !file.is_set() {
-                let text = format!("is set, but {} is not", file.key);
+                let text = format!("is set, but {} is not", file.name(&trigger.source));
                 self.error(trigger, text, "set both");
             }
         }
@@ -371,7 +380,7 @@ impl<'a> ConfigValidator<'a> {
         if is_required && !authorities.is_set() {
             let text = format!(
                 "requires client certificates, but {} is not set",
-                authorities.key
+                authorities.name(&client_auth.source)
             );
             let remedy = "point it to a PEM file containing the client CAs, or remove clientAuth";
             self.error(client_auth, text, remedy);
@@ -387,11 +396,17 @@ impl<'a> ConfigValidator<'a> {
         }
         if admin.tls.is_some() {
             let client_auth = self.setting(&table::SSL_CLIENT_AUTH);
-            let text = format!("has no effect because {} is none", client_auth.key);
+            let text = format!(
+                "has no effect because {} is none",
+                client_auth.name(&authorities.source)
+            );
             return self.warning(authorities, text, "use want or need, or remove the CAs");
         }
         let switch = self.setting(&table::SSL_ENABLED);
-        let text = format!("has no effect because {} is false", switch.key);
+        let text = format!(
+            "has no effect because {} is false",
+            switch.name(&authorities.source)
+        );
         if admin.token.is_some() {
             self.warning(authorities, text, "enable TLS or remove the CAs");
         } else {
@@ -424,6 +439,7 @@ impl<'a> ConfigValidator<'a> {
             .and_then(|ip| admin.missing_metrics_auth(ip));
         for (row, missing) in [(address, for_api), (metrics_address, for_metrics)] {
             if let Some(missing) = missing {
+                let missing = self.setting(missing.spec).name(&self.setting(row).source);
                 let text = format!(
                     "{} is reachable from other machines, so {missing} is required",
                     self.settings.get(row)
@@ -469,7 +485,8 @@ impl<'a> ConfigValidator<'a> {
                 *port != 0 && port == other_port && is_shared
             };
             if let Some((other, ..)) = listeners[..index].iter().find(is_same) {
-                let text = format!("port {port} is already used by {}", self.setting(other).key);
+                let other = self.setting(other).name(&self.setting(row).source);
+                let text = format!("port {port} is already used by {other}");
                 self.error(self.setting(row), text, "choose a different port");
             }
         }

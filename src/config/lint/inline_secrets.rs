@@ -4,7 +4,9 @@
 
 use std::path::Path;
 
+use super::wording::suggestion;
 use crate::schema::{self, SettingKey, table};
+use crate::source::origin::SettingSource;
 use crate::value::kind::ValueKind;
 use phalanx_trust::is_inline_pem_or_der;
 
@@ -28,9 +30,12 @@ pub(crate) fn is_file_content(key: &SettingKey, text: &str) -> bool {
 }
 
 /// Returns the advice to give when `key` was set to a file's contents.
-pub(crate) fn remedy(key: &SettingKey) -> String {
+pub(crate) fn remedy(key: &SettingKey, source: &SettingSource) -> String {
     match (inline_key(key), key.spec.kind) {
-        (Some(text), _) => format!("use {text} for inline values, or check that the file exists"),
+        (Some(inline), _) => {
+            let inline = suggestion(source, inline);
+            format!("use {inline} for inline values, or check that the file exists")
+        }
         (None, ValueKind::Path) => "write it to a file and set the path instead".to_owned(),
         (None, kind) => format!("accepted: {kind}"),
     }
@@ -129,7 +134,7 @@ mod tests {
         let error = load(Role::Broker, None, [switch, key].into_iter()).unwrap_err();
         assert_eq!(error.to_string().matches(" not set").count(), 1, "{error}");
         assert!(
-            !error.to_string().contains("privateKeyPath (ZEEBE"),
+            !error.to_string().contains("PRIVATEKEYPATH is not set"),
             "{error}"
         );
         let contacts = "ZEEBE_BROKER_CLUSTER_INITIALCONTACTPOINTS";

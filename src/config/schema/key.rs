@@ -4,6 +4,7 @@ use std::{fmt, ptr};
 
 use super::row::{Group, Sensitivity, SettingSpec};
 use super::table;
+use crate::lint::wording::suggestion;
 use crate::source::origin::SettingSource;
 use crate::spelling::variable;
 use crate::value::kind::{SettingValue, ValueKind};
@@ -153,6 +154,17 @@ impl Setting {
     #[must_use]
     pub fn is_set(&self) -> bool {
         !self.values.is_empty()
+    }
+
+    /// Returns the name under which the user configured this setting. If they didn't, the name is
+    /// spelt in the same style as `context`.
+    pub(crate) fn name(&self, context: &SettingSource) -> &str {
+        match &self.source {
+            SettingSource::Default => suggestion(context, self.key),
+            SettingSource::File { .. } => &self.key.path,
+            SettingSource::Environment { variable } => variable,
+            SettingSource::Flag { flag } => flag,
+        }
     }
 
     /// Returns whether the setting was configured, rather than left at its default.

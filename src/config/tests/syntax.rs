@@ -14,7 +14,7 @@ fn upper_case_env_var_overrides_dotted_one() {
     assert_eq!(set, ["zeebe.broker.cluster.nodeId=2"]);
     assert_eq!(
         warnings,
-        "environment variable zeebe.broker.cluster.node-id: zeebe.broker.cluster.nodeId: \
+        "environment variable zeebe.broker.cluster.node-id: \
          is ignored because environment variable ZEEBE_BROKER_CLUSTER_NODEID sets the same key"
     );
 }
@@ -35,7 +35,7 @@ fn configured_zone_becomes_member_id_prefix() {
     let loaded = load_yaml(Role::Broker, "", &variables).unwrap();
     assert_eq!(loaded.node.member_id.unwrap().as_str(), "east_2");
     let error = load_values(Role::Broker, "", &[(zone, &"x".repeat(64))]).unwrap_err();
-    assert!(error.contains("zeebe.broker.cluster.zone"), "{error}");
+    assert!(error.contains(zone), "{error}");
 }
 
 #[test]
@@ -63,8 +63,9 @@ fn placeholder_is_rejected_in_every_setting() {
             let name = ("NAME", "1");
             let in_file = load_values(section, &format!("{}: '{value}'", key.path), &[name]);
             let in_variable = load_values(section, "", &[(&key.variable, value), name]);
-            for error in [in_file.unwrap_err(), in_variable.unwrap_err()] {
-                assert!(error.contains(&key.path), "{error}");
+            for (result, name) in [(in_file, &key.path), (in_variable, &key.variable)] {
+                let error = result.unwrap_err();
+                assert!(error.contains(name), "{error}");
                 assert!(error.contains("placeholder"), "{error}");
                 assert!(!error.contains("hush"), "secret leaked: {error}");
             }

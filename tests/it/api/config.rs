@@ -45,7 +45,7 @@ fn loaded_gateway_needs_no_member_id() {
 fn load_error_is_readable_when_returned_from_main() {
     let error = load(Role::Broker, "zeebe.broker.cluster.token: ''").unwrap_err();
     assert_eq!(format!("{error:?}"), error.to_string());
-    assert!(error.to_string().contains("ZEEBE_BROKER_CLUSTER_TOKEN"));
+    assert!(error.to_string().contains("zeebe.broker.cluster.token"));
 }
 
 /// Setting the variable in this process would affect other tests, so the test reruns itself in a

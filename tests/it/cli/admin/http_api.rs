@@ -260,7 +260,7 @@ fn admin_server_needs_token_beyond_loopback() {
     variables.push(("MANAGEMENT_SERVER_ADDRESS", "0.0.0.0".to_owned()));
     let (code, _, err) = run(phalanx(&variables).arg("broker"));
     assert_eq!(code, Some(2), "{err}");
-    for named in ["management.server.address", "management.server.token"] {
+    for named in ["MANAGEMENT_SERVER_ADDRESS", "MANAGEMENT_SERVER_TOKEN"] {
         assert!(err.contains(named), "expected {named} in: {err}");
     }
     variables.push(("MANAGEMENT_SERVER_TOKEN", TOKEN.to_owned()));

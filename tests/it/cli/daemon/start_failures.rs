@@ -1,7 +1,7 @@
 //! Tests the errors that stop a node from starting.
 //!
-//! Each must produce the right exit code and a single message naming the setting, its variable, the
-//! file or address involved, and a remedy.
+//! Each must produce the right exit code and a single message naming the setting as the user wrote
+//! it, the file or address involved, and a remedy.
 
 use std::fs;
 use std::net::{TcpListener, UdpSocket};
@@ -128,7 +128,7 @@ const CASES: &[(i32, &str, &str, &[&str])] = &[
         2,
         "management.server.address",
         "192.0.2.1",
-        &["management.server.token"],
+        &["MANAGEMENT_SERVER_TOKEN"],
     ),
     (
         3,
@@ -215,7 +215,7 @@ fn startup_errors_name_setting_and_remedy() {
         }
         variables.retain(|(name, _)| *name != variable);
         variables.push((&variable, value.clone()));
-        let words = words.iter().copied().chain([setting, &variable, &value]);
+        let words = words.iter().copied().chain([variable.as_str(), &value]);
         let output = phalanx(&variables)
             .arg("broker")
             .current_dir(fixture.directory())
@@ -257,7 +257,6 @@ fn gateway_startup_error_names_gateway_setting() {
     .map(|(name, value)| (name, value.to_owned()));
     let output = phalanx(&variables).arg("gateway").output().unwrap();
     let words = [
-        "zeebe.gateway.cluster.security.certificateChainPath",
         "ZEEBE_GATEWAY_CLUSTER_SECURITY_CERTIFICATE_CHAIN_PATH",
         "/none.pem",
     ];
@@ -270,7 +269,11 @@ fn gateway_startup_error_names_gateway_setting() {
     };
     assert!(cause.ends_with("none.pem: file not found"), "{text}");
     assert!(help.starts_with("  help: check the path"), "{text}");
-    assert!(note.starts_with("  note: configured by zeebe."), "{text}");
+    let setting = variables[4].0;
+    assert_eq!(
+        note,
+        format!("  note: configured by environment variable {setting}")
+    );
 }
 
 /// Root is exempt from the limit, so when running as root, switch to a user with no other
@@ -315,7 +318,7 @@ fn daemon_with_invalid_config_exits_with_code_2() {
         (
             &no_files,
             &["broker"],
-            &["certificateChainPath", "point it to a PEM file"],
+            &["CERTIFICATECHAINPATH", "point it to a PEM file"],
         ),
         (
             &[],
