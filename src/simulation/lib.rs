@@ -50,7 +50,8 @@
 //!   value. Certificates are real, generated from the seed with virtual dates, and each node
 //!   verifies them against its own wall clock.
 //! * Processes can crash and restart, optionally at a new address. They can also be paused while
-//!   their socket buffers fill up, or run too slowly to keep up with their traffic.
+//!   their socket buffers fill up, or run too slowly to keep up with their traffic and
+//!   handshakes.
 //! * Clocks can jump, drift or freeze.
 //!
 //! [`Network`] doesn't model TCP windows, congestion control, queues shared between node pairs, IP

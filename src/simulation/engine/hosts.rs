@@ -9,7 +9,8 @@ use std::time::Duration;
 use foldhash::HashMap;
 
 use super::clock::{ClockChange, ClockSelection, NodeClocks};
-use super::process::{ServiceTime, SimProcess};
+use super::cpu::ServiceTime;
+use super::process::SimProcess;
 use super::tls::HostCredentials;
 use crate::model::nodes::NodeId;
 use crate::model::rng::derive_seed;
@@ -279,12 +280,6 @@ impl SimHost {
             .network_time_at(process.at_start, process.wakeup?)?
             .max(now);
         process.set_timer(at).then_some(at)
-    }
-
-    /// Starts on the next queued message if the process is free, returning when it will finish.
-    pub(crate) fn begin_next(&mut self, now: Timestamp) -> Option<Timestamp> {
-        let service_time = self.service_time;
-        self.process.as_mut()?.inputs.begin_next(now, service_time)
     }
 }
 

@@ -6,11 +6,12 @@
 //! | `network`, `options` | `Network`: the public API and its options |
 //! | `world` | `SimWorld`: all components, and the event loop |
 //! | `event_queue`, `input` | scheduled events, virtual time and node inputs |
-//! | `hosts`, `process`, `clock`, `tls` | hosts and their processes, clocks and credentials |
+//! | `hosts`, `process`, `cpu`, `clock`, `tls` | hosts and their processes, CPU time, clocks and credentials |
 //! | `udp`, `tcp`, `port_check`, `net_context` | transport models |
 //! | `views`, `invariants` | the views reported by nodes, and the invariant checks |
 
 pub(crate) mod clock;
+pub(crate) mod cpu;
 pub(crate) mod event_queue;
 pub(crate) mod hosts;
 pub(crate) mod input;

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use crate::engine::input::TcpSegment;
 use crate::model::nodes::NodeId;
 use crate::model::tcp::{TcpConnectionId, TcpEndpointId, TcpFlow, TcpTable};
+use phalanx_common::Timestamp;
 use phalanx_protocol::LinkId;
 
 #[derive(Debug, Default)]
@@ -30,6 +31,8 @@ pub(crate) struct TcpEndpoint {
     /// Whether the endpoint was closed without telling the peer. Anything that arrives triggers a
     /// reset.
     pub(crate) is_abandoned: bool,
+    /// When the dialer gives up on the TLS handshake, if this has replaced the connect timeout.
+    pub(crate) tls_deadline: Option<Timestamp>,
     /// The TLS exporter value, which is the same at both ends.
     exporter: [u8; 32],
     pub(crate) inbound: TcpFlow<TcpSegment>,
@@ -175,6 +178,7 @@ impl TcpEndpoint {
             link,
             state: TcpState::Opening,
             is_abandoned: false,
+            tls_deadline: None,
             exporter,
             inbound: TcpFlow::new(peer, node),
         }

@@ -89,7 +89,7 @@ pub struct NodesSpec {
     pub config: Option<ConfigOverrides>,
     /// When the nodes start.
     pub start: StartSchedule,
-    /// Processing time per datagram or frame. Other input queues up meanwhile.
+    /// Processing time per datagram or frame. TLS handshakes and identity checks scale with it.
     pub service_time: DurationSpec,
 }
 
