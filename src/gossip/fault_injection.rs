@@ -1,19 +1,27 @@
-//! Test-only switches that make the state machine misbehave.
-//!
-//! Simulation tests inject almost all of their faults from the outside, between the state machine
-//! and the network. These switches cover the few faults that can't be produced by tampering with
-//! inputs or outputs. This module and the code that checks the switches are only compiled with the
-//! `fault-injection` feature.
+//! Shortcuts that let tests bypass verification and make up members.
 
-/// A deliberate bug to enable in the state machine.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum FaultSwitch {
-    /// Apply updates even if their datagram or frame was rejected.
-    RejectedUpdatesApplied,
-    /// Refute accusations without incrementing the incarnation.
-    IncarnationNotRaised,
-    /// Never refute accusations.
-    RefutationDropped,
-    /// Keep retransmitting updates forever.
-    RetransmitLimitIgnored,
+use std::sync::Arc;
+
+use crate::entry::{Member, StoredRecord};
+use crate::member::MemberRecord;
+use crate::swim::{RecordRejection, RecordVerifier};
+use crate::wire::update::RecordRef;
+use phalanx_common::Timestamp;
+
+/// A [`RecordVerifier`] that accepts every record.
+#[derive(Clone, Copy, Debug)]
+pub struct AcceptAll;
+
+impl RecordVerifier for AcceptAll {
+    fn verify(&mut self, _: &RecordRef<'_>, _: Option<&Member>) -> Result<(), RecordRejection> {
+        Ok(())
+    }
+}
+
+/// Lets tests make up events.
+impl From<MemberRecord> for Member {
+    fn from(record: MemberRecord) -> Self {
+        let stored = StoredRecord::new(record, Arc::default());
+        Self::new(Timestamp::ZERO, Arc::new(stored))
+    }
 }

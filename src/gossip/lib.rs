@@ -12,9 +12,7 @@
 //! | 5 | [`event`] | events reported to the application, and their descriptions |
 //! | 6 | [`swim`] | failure detection, suspicions, gossip and syncs |
 //!
-//! These modules may only import from lower layers, which a test enforces. There is also a
-//! `fault_injection` module that lets tests break a node on purpose. It requires the
-//! `fault-injection` feature, which only dev-dependencies enable.
+//! These modules may only import from lower layers, which a test enforces.
 //!
 //! [`swim::Swim`] is driven by `phalanx-protocol`, which decides who may join and whose records to
 //! trust, and delivers bytes to members. As a result, [`swim`] holds no keys and refers to members
@@ -36,7 +34,7 @@
 
 mod entry;
 pub mod event;
-#[cfg(feature = "fault-injection")]
+#[cfg(any(test, feature = "fault-injection"))]
 #[doc(hidden)]
 pub mod fault_injection;
 pub mod member;

@@ -92,9 +92,8 @@
 //! 3. Run the tests, skipping the slowest:
 //!    `cargo test --release --lib -- --include-ignored --skip large_ invariants mutation`.
 //!
-//! Some invariants can only be violated from inside the state machine, which requires a switch in
-//! `phalanx_gossip::fault_injection`. There are currently four switches. There should never be more
-//! than ten, since anyone reading the state machine has to remember that they are off.
+//! The state machine itself contains no deliberate bugs. If an invariant can only be violated from
+//! inside it, write a hook that falsifies what the checker has observed.
 
 // The tests include experiments from `benches/papers`, which refer to this crate by name.
 #[cfg(test)]

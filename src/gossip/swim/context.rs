@@ -6,8 +6,6 @@ use rand::SeedableRng;
 use rand_pcg::Pcg64;
 
 use super::{Event, SwimAction, SwimConfig, SwimStats};
-#[cfg(feature = "fault-injection")]
-use crate::fault_injection::FaultSwitch;
 
 /// Capacity to retain in the action queue once it has drained.
 const ACTIONS_SPARE: usize = 8;
@@ -18,8 +16,6 @@ pub(crate) struct SwimContext {
     pub(crate) config: SwimConfig,
     pub(crate) rng: Pcg64,
     pub(crate) stats: SwimStats,
-    #[cfg(feature = "fault-injection")]
-    pub(crate) fault_switch: Option<FaultSwitch>,
     actions: VecDeque<SwimAction>,
 }
 
@@ -29,8 +25,6 @@ impl SwimContext {
             config,
             rng: Pcg64::seed_from_u64(seed),
             stats: SwimStats::default(),
-            #[cfg(feature = "fault-injection")]
-            fault_switch: None,
             actions: VecDeque::new(),
         }
     }

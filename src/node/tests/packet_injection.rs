@@ -2,8 +2,8 @@
 //!
 //! The attacker shares a host with three real nodes and can send from any loopback address and
 //! port, including its victims'. It replays and tampers with captured traffic, and forges every
-//! kind of message and frame. The attack is first run with the checks disabled, to prove that the
-//! test would notice if it succeeded.
+//! kind of message and frame. Finally, some forgeries are slipped past the checks, to prove that
+//! the test would have noticed a successful attack.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -18,10 +18,11 @@ use super::cluster::{MemberRecords, ProxiedCluster, SIZE, name, wait_until};
 use super::forged_connections::{DialMode, FrameForger};
 use super::forged_datagrams::{DatagramForger, DatagramForgery};
 use crate::{AdminHandle, EventStream, Node, StreamItem};
-use phalanx_gossip::fault_injection::FaultSwitch;
 use phalanx_gossip::member::MemberId;
-use phalanx_protocol::Event;
+use phalanx_gossip::wire::datagram;
+use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_protocol::crypto::REPLAY_WINDOW_LEN;
+use phalanx_protocol::{ByzantineNode, Event};
 use phalanx_test_support::in_own_process;
 
 const SEED: u64 = 23;
@@ -46,29 +47,6 @@ fn injected_traffic_changes_neither_views_nor_memory() {
 #[tokio::main(worker_threads = 2)]
 async fn flood_with_forged_traffic() {
     println!("seed {SEED}");
-    for protocol in ["UDP", "TCP"] {
-        let broken = ProxiedCluster::form().await;
-        broken.settle().await;
-        for node in &broken.nodes {
-            node.shared
-                .core()
-                .inject_fault(FaultSwitch::RejectedUpdatesApplied);
-        }
-        let mut monitor = ViewMonitor::begin(&broken);
-        let mut injector = TrafficInjector::new(&broken).await;
-        match protocol {
-            "UDP" => injector.send(2_000).await,
-            _ => injector.connect().await,
-        }
-        let changed = monitor.changed(&broken).await;
-        assert!(
-            changed > 0,
-            "{protocol} forgeries should change a view while the checks are disabled"
-        );
-        println!("checks off, over {protocol}: {changed} changes of views");
-        broken.stop().await;
-    }
-
     let cluster = ProxiedCluster::form().await;
     cluster.settle().await;
     let mut monitor = ViewMonitor::begin(&cluster);
@@ -86,9 +64,16 @@ async fn flood_with_forged_traffic() {
     assert_eq!(monitor.changed(&cluster).await, 0, "{:?}", monitor.seen);
     assert_eq!(injector.tries.len(), DatagramForgery::ALL.len());
     injector.assert_dropped();
+    injector.assert_frames_refused();
     assert!(
         after.saturating_sub(before) <= GROWTH_MAX_KIB,
         "memory grew too much, from {before} KiB to {after} KiB"
+    );
+
+    injector.bypass_checks().await;
+    assert!(
+        monitor.changed(&cluster).await > 0,
+        "forgeries should change a view if they bypass the checks"
     );
     cluster.stop().await;
 }
@@ -202,11 +187,7 @@ impl<'a> TrafficInjector<'a> {
             let is_processed = || other_mode(self.cluster, victim) >= plain;
             let node = &self.cluster.nodes[victim];
             let describe = || format!("{:?}", AdminHandle::new(node).stats().membership.datagrams);
-            tokio::select! {
-                () = wait_until("a burst is processed", is_processed, describe) => {}
-                // With checks disabled, the attack may have stopped the node.
-                _ = node.stopped() => {}
-            }
+            wait_until("a burst is processed", is_processed, describe).await;
         }
     }
 
@@ -256,6 +237,30 @@ impl<'a> TrafficInjector<'a> {
         let to = self.cluster.node_addr(victim);
         self.frame_forger.send(mode, &name, to, from, bytes).await;
         self.connections += 1;
+    }
+
+    /// Makes the first node apply a burst of forged datagrams without checking them.
+    async fn bypass_checks(&mut self) {
+        let node = &self.cluster.nodes[0];
+        for _ in 0..BURST {
+            let payload = self
+                .forger
+                .forge(DatagramForgery::BadTag, node.local().id());
+            let body = datagram::parse(&payload).unwrap().body.to_vec();
+            node.run_on_driver(move |core, now| {
+                ByzantineNode::new(core, now).receive_unchecked(&body)
+            })
+            .await;
+        }
+    }
+
+    /// Asserts that forged frames got through TLS, and were then refused by every state machine.
+    fn assert_frames_refused(&self) {
+        for node in &self.cluster.nodes {
+            let refusals = AdminHandle::new(node).refusals();
+            let codes: Vec<_> = refusals.iter().map(|refusal| refusal.code).collect();
+            assert!(codes.contains(&RefusalCode::ProtocolViolation), "{codes:?}");
+        }
     }
 
     /// Asserts that every datagram was dropped and counted.

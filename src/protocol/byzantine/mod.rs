@@ -10,11 +10,10 @@ use phalanx_common::Timestamp;
 
 use super::join::JoinReason;
 use super::{MemberCertificates, Membership, MembershipOutput, PeerInfo, VerifiedIdentity};
-use phalanx_gossip::fault_injection::FaultSwitch;
+use phalanx_gossip::fault_injection::AcceptAll;
 use phalanx_gossip::member::MemberId;
-use phalanx_gossip::swim::{AcceptAll, Channel};
-use phalanx_gossip::wire::datagram;
-use phalanx_gossip::wire::frame::{Frame, SyncPageEntry};
+use phalanx_gossip::swim::{Channel, Member};
+use phalanx_gossip::wire::frame::SyncPageEntry;
 use phalanx_gossip::wire::hello::{IdentityClaims, SignedIdentity};
 use phalanx_gossip::wire::message::GossipBody;
 use phalanx_gossip::wire::update::decode_record;
@@ -47,48 +46,6 @@ pub fn sign_identity(trust: &TlsContext, claims: &IdentityClaims) -> SignedIdent
 #[must_use]
 pub fn signed_identity_of(node: &Membership) -> Option<&SignedIdentity> {
     node.local.signed_identity()
-}
-
-impl Membership {
-    /// Applies a rejected datagram if [`FaultSwitch::RejectedUpdatesApplied`] has been injected.
-    pub(super) fn mishandle_rejected(&mut self, payload: &[u8]) {
-        let swim = &mut self.context.swim;
-        if swim.has_fault(FaultSwitch::RejectedUpdatesApplied)
-            && let Ok(datagram) = datagram::parse(payload)
-            && let Ok(body) = GossipBody::decode(datagram.body)
-        {
-            let (now, from) = (self.context.now, datagram.header);
-            let _ = swim.handle_body(
-                now,
-                from.sender,
-                from.generation,
-                Channel::Datagram,
-                &body,
-                &mut AcceptAll,
-            );
-        }
-    }
-
-    /// Applies gossip from an unauthenticated connection, as if a member had sent it, if
-    /// [`FaultSwitch::RejectedUpdatesApplied`] has been injected.
-    pub(super) fn mishandle_frame(&mut self, frame: &Frame) {
-        let swim = &mut self.context.swim;
-        if swim.has_fault(FaultSwitch::RejectedUpdatesApplied)
-            && let Frame::Body(body) = frame
-            && let Ok(body) = GossipBody::decode(body)
-            && let Some(from) = swim.sample(1).pop()
-            && let Some(member) = swim.member(from.as_str())
-        {
-            let _ = swim.handle_body(
-                self.context.now,
-                from.as_str(),
-                member.record().generation,
-                Channel::Datagram,
-                &body,
-                &mut AcceptAll,
-            );
-        }
-    }
 }
 
 impl<'a> MemberCertificates<'a> {
@@ -153,6 +110,26 @@ impl<'a> ByzantineNode<'a> {
         let result = identities.receive_entry(&mut node.context, &node.local, &from, None, &entry);
         self.0.run_to_quiescence();
         result
+    }
+
+    /// Applies a gossip body as if a random member had sent it, without checking its sender or its
+    /// records' signatures. Malformed bodies are ignored.
+    pub fn receive_unchecked(&mut self, body: &[u8]) {
+        let context = &mut self.0.context;
+        if let Ok(body) = GossipBody::decode(body)
+            && let Some(from) = context.swim.sample(1).pop()
+            && let Some(generation) = context.swim.member(from.as_str()).map(Member::generation)
+        {
+            let _ = context.swim.handle_body(
+                context.now,
+                from.as_str(),
+                generation,
+                Channel::Datagram,
+                &body,
+                &mut AcceptAll,
+            );
+        }
+        self.0.run_to_quiescence();
     }
 
     /// Verifies a signed identity as if it had been fetched.

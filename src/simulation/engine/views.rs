@@ -61,6 +61,12 @@ impl ObservedViews {
         view.map_or(0, |view| view.live_max)
     }
 
+    /// Forgets the peak, as if the node had always been alone.
+    #[cfg(test)]
+    pub(crate) fn reset_live_max(&mut self, observer: NodeId) {
+        self.view_mut(observer).live_max = 0;
+    }
+
     fn packed_record(&self, observer: NodeId, subject: NodeId) -> Option<PackedRecord> {
         let view = self.views.get(observer.index())?;
         view.records.get(subject.index()).copied()

@@ -24,8 +24,6 @@ use std::fmt;
 use std::sync::Arc;
 
 use super::verify::VerifiedRecord;
-#[cfg(feature = "fault-injection")]
-use crate::fault_injection::FaultSwitch;
 use crate::member::{Generation, Incarnation, Lifecycle, MemberId, MemberRecord};
 use crate::swim::context::SwimContext;
 use crate::swim::{Member, SwimAction};
@@ -123,7 +121,8 @@ impl LocalRecord {
             self.request_generation(context, self.member.generation());
             return false;
         };
-        self.refute(now, context, incarnation)
+        self.refute(now, context, incarnation);
+        true
     }
 
     /// Handles an accusation against this node, returning whether it was refuted.
@@ -146,7 +145,8 @@ impl LocalRecord {
             }
             return false;
         };
-        self.refute(now, context, incarnation)
+        self.refute(now, context, incarnation);
+        true
     }
 
     pub(crate) const fn member(&self) -> &Member {
@@ -173,28 +173,14 @@ impl LocalRecord {
         other.next().filter(|_| jump <= INCARNATION_JUMP_MAX)
     }
 
-    /// Reissues our record with a higher incarnation. Only an injected fault makes this return
-    /// `false`.
-    fn refute(
-        &mut self,
-        now: Timestamp,
-        context: &mut SwimContext,
-        incarnation: Incarnation,
-    ) -> bool {
-        context.stats.contested += 1;
-        #[cfg(feature = "fault-injection")]
-        let incarnation = match context.fault_switch {
-            Some(FaultSwitch::RefutationDropped) => return false,
-            Some(FaultSwitch::IncarnationNotRaised) => self.member.version().incarnation,
-            _ => incarnation,
-        };
+    /// Reissues our record with a higher incarnation.
+    fn refute(&mut self, now: Timestamp, context: &mut SwimContext, incarnation: Incarnation) {
         let record = MemberRecord {
             incarnation,
             ..self.member.record().clone()
         };
         context.stats.refutations += 1;
         self.issue(now, record);
-        true
     }
 
     /// Requests a generation higher than `above`, unless such a generation has already been

@@ -41,18 +41,6 @@ pub enum RecordRejection {
     Untrusted,
 }
 
-/// A [`RecordVerifier`] for tests, which accepts every record.
-#[cfg(any(test, feature = "fault-injection"))]
-#[derive(Clone, Copy, Debug)]
-pub struct AcceptAll;
-
-#[cfg(any(test, feature = "fault-injection"))]
-impl RecordVerifier for AcceptAll {
-    fn verify(&mut self, _: &RecordRef<'_>, _: Option<&Member>) -> Result<(), RecordRejection> {
-        Ok(())
-    }
-}
-
 /// A record that a [`RecordVerifier`] has accepted.
 #[derive(Debug)]
 pub(crate) struct VerifiedRecord<'a>(&'a RecordRef<'a>);

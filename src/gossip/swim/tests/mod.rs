@@ -17,6 +17,7 @@ use std::time::Duration;
 
 use super::*;
 use crate::event::DeathCause;
+use crate::fault_injection::AcceptAll;
 use crate::member::{
     Incarnation, Lifecycle, MemberId, MemberState, MemberVersion, MetadataVersion, ProtocolRange,
     Role,
