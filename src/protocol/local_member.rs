@@ -106,7 +106,6 @@ impl LocalNode {
         let record = MemberRecord {
             metadata,
             lifecycle,
-            protocols: context.swim.local().record().protocols,
             ..local_record(&context.options, self.generation, digest)
         };
         if let Some(credentials) = &self.credentials {

@@ -13,7 +13,6 @@
 //! | [`refusal_help`] | an explanation and remedy for each refusal code |
 //! | [`refusal`] | refusal codes, as used on the wire and in logs, JSON and documentation |
 //! | [`hash`] | hashes that every node must compute identically |
-//! | `next_release` | a simulated future release (requires the `fault-injection` feature) |
 //!
 //! Decoding never panics, and its allocations are proportional to the size of the input. For
 //! forward compatibility, it skips unknown trailing fields and unknown kinds of frame, request and
@@ -31,9 +30,6 @@ pub mod hash;
 pub mod hello;
 pub mod message;
 pub mod metadata;
-#[cfg(feature = "fault-injection")]
-#[doc(hidden)]
-pub mod next_release;
 pub mod refusal;
 pub mod refusal_help;
 pub mod update;

@@ -4,7 +4,6 @@
 //! only enabled by dev-dependencies.
 
 mod detection;
-mod next_release;
 
 use phalanx_common::Timestamp;
 

@@ -114,7 +114,7 @@ impl LinkHandshake {
     /// Creates our hello frame. The dialer sends this immediately, whereas the listener waits until
     /// the peer is authenticated.
     pub(super) fn create_hello(&mut self, local: &LocalIdentity<'_>, hello: Hello) -> Frame {
-        let encoded = encode_own(&hello);
+        let encoded = hello.encode();
         let proof = local.sign_hello(self.opened.side, &self.opened.channel, &encoded);
         let ours = Arc::new(hello);
         if let HandshakeStage::Authorization(dialer) = &self.stage {
@@ -428,7 +428,7 @@ impl AuthenticatedLink {
 
     /// Returns the statement covered by the given side's join token proof.
     fn token_statement(&self, side: ConnectionSide) -> Vec<u8> {
-        let ours = encode_own(&self.ours);
+        let ours = self.ours.encode();
         let theirs = &self.peer.theirs.encoded;
         let (dialer, listener) = match self.side {
             ConnectionSide::Dialer => (&ours, theirs),
@@ -436,15 +436,6 @@ impl AuthenticatedLink {
         };
         token_statement(side, &self.channel, dialer, listener)
     }
-}
-
-/// Encodes our hello. These exact bytes are covered by the handshake proof and the join token
-/// proofs.
-fn encode_own(hello: &Hello) -> Vec<u8> {
-    let bytes = hello.encode();
-    #[cfg(any(test, feature = "fault-injection"))]
-    let bytes = phalanx_gossip::wire::next_release::extend(hello.protocols, bytes);
-    bytes
 }
 
 impl PeerHello {

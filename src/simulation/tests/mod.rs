@@ -10,6 +10,7 @@ pub(crate) mod fault_injection;
 mod joining;
 mod membership;
 mod network;
+mod next_release;
 mod performance;
 mod testbed;
 mod whole_nodes;

@@ -220,8 +220,6 @@ impl RecordSigner {
 
     pub(crate) fn encode(&self, record: &MemberRecord) -> Arc<[u8]> {
         let body = record_body(record);
-        #[cfg(feature = "fault-injection")]
-        let body = crate::wire::next_release::extend(record.protocols, body);
         match &self.0 {
             None => encode_signed_body(&body, &[]).into(),
             Some(sign) => encode_signed_body(&body, &sign(&body)).into(),

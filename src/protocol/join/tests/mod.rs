@@ -10,6 +10,7 @@ mod join;
 mod join_token;
 mod limits;
 mod messages;
+mod next_release;
 mod random_inputs;
 mod timeouts;
 mod trust_changes;

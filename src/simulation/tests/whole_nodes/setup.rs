@@ -63,6 +63,7 @@ pub(super) struct Setup {
     pub(super) revocation: Option<Revocation>,
     pub(super) has_join_token: bool,
     /// Whether each node randomly runs either the current or the next release when it starts.
+    /// The next release can only be imitated in plaintext clusters without a join token.
     pub(super) has_two_releases: bool,
     /// Never drawn. Tests set this to show that a check can fail.
     pub(super) imitated_bug: Option<Bug>,
