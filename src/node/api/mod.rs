@@ -5,6 +5,8 @@ pub(crate) mod node;
 
 pub(crate) mod admin;
 pub(crate) mod events;
+#[cfg(feature = "fault-injection")]
+mod fault_injection;
 pub(crate) mod live_view;
 pub(crate) mod member_changes;
 pub(crate) mod quorum;

@@ -12,7 +12,8 @@ use crate::{AdminHandle, DEFAULT_CLUSTER, EventStream, Node, StreamItem};
 use phalanx_gossip::member::{Incarnation, Lifecycle, MemberId, MemberRecord, MemberState};
 use phalanx_gossip::wire::message::{GossipMessage, encode_message};
 use phalanx_gossip::wire::update::{AccusationKind, encode_record, record_body, record_statement};
-use phalanx_protocol::{ByzantineNode, Event, MembershipStats};
+use phalanx_protocol::byzantine::ByzantineNode;
+use phalanx_protocol::{Event, MembershipStats};
 
 /// How long to wait before repeating an attack.
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);

@@ -21,8 +21,9 @@ use crate::{AdminHandle, EventStream, Node, StreamItem};
 use phalanx_gossip::member::MemberId;
 use phalanx_gossip::wire::datagram;
 use phalanx_gossip::wire::refusal::RefusalCode;
+use phalanx_protocol::Event;
+use phalanx_protocol::byzantine::ByzantineNode;
 use phalanx_protocol::crypto::REPLAY_WINDOW_LEN;
-use phalanx_protocol::{ByzantineNode, Event};
 use phalanx_test_support::in_own_process;
 
 const SEED: u64 = 23;

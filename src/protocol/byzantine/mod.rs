@@ -8,7 +8,7 @@ mod detection;
 use phalanx_common::Timestamp;
 
 use super::join::JoinReason;
-use super::{MemberCertificates, Membership, MembershipOutput, PeerInfo, VerifiedIdentity};
+use super::{Membership, MembershipOutput, PeerInfo};
 use phalanx_gossip::fault_injection::AcceptAll;
 use phalanx_gossip::member::MemberId;
 use phalanx_gossip::swim::{Channel, Member};
@@ -45,20 +45,6 @@ pub fn sign_identity(trust: &TlsContext, claims: &IdentityClaims) -> SignedIdent
 #[must_use]
 pub fn signed_identity_of(node: &Membership) -> Option<&SignedIdentity> {
     node.local.signed_identity()
-}
-
-impl<'a> MemberCertificates<'a> {
-    /// Returns a member's verified identity.
-    #[must_use]
-    pub fn of(&self, id: &MemberId) -> Option<&'a VerifiedIdentity> {
-        self.identities.of(id).map(std::sync::Arc::as_ref)
-    }
-
-    /// Returns when this node last re-verified all members' certificates.
-    #[must_use]
-    pub const fn verified_at(&self) -> Timestamp {
-        self.identities.verified_at()
-    }
 }
 
 impl<'a> ByzantineNode<'a> {

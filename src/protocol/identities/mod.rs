@@ -32,6 +32,8 @@
 
 mod cache;
 mod certificates;
+#[cfg(any(test, feature = "fault-injection"))]
+mod fault_injection;
 mod pending_records;
 mod records;
 mod renewal;
@@ -179,11 +181,6 @@ impl IdentityVerifier {
         let mut stats = self.stats;
         self.pending.count(&mut stats);
         stats
-    }
-
-    #[cfg(any(test, feature = "fault-injection"))]
-    pub(super) const fn verified_at(&self) -> Timestamp {
-        self.verified.verified_at()
     }
 
     /// Returns a member's identity, even if it has since been rejected.

@@ -151,11 +151,6 @@ impl VerifiedIdentities {
         }
     }
 
-    #[cfg(any(test, feature = "fault-injection"))]
-    pub(super) const fn verified_at(&self) -> Timestamp {
-        self.verified_at
-    }
-
     /// Returns when the next periodic re-verification is due, if enabled.
     pub(super) fn next_reverification(&self, options: &MembershipOptions) -> Option<Timestamp> {
         let is_tls = options.certificate.is_some();

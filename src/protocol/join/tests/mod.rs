@@ -22,6 +22,7 @@ use super::attempts::*;
 use super::incoming::*;
 use super::outgoing::*;
 use super::pending::*;
+use crate::byzantine::{sign_identity, signed_identity_of};
 use crate::identities::VERIFICATIONS_MAX;
 use crate::links::*;
 use crate::*;

@@ -19,6 +19,8 @@
 //! content until the new version arrives, unless the old content is from a previous generation.
 
 mod content;
+#[cfg(any(test, feature = "fault-injection"))]
+mod fault_injection;
 mod fetches;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -279,20 +281,6 @@ impl MetadataStore {
     pub(crate) fn forget(&mut self, id: &MemberId) {
         self.stop_fetching(id);
         self.by_member.remove(id);
-    }
-
-    /// Takes a member's metadata straight from its own store, as if it had been fetched.
-    #[cfg(any(test, feature = "fault-injection"))]
-    pub(crate) fn install_from(
-        &mut self,
-        context: &mut MembershipContext,
-        table: &LinkTable,
-        record: &RecordRef<'_>,
-        owner: Self,
-    ) {
-        if let Some(content) = owner.published {
-            self.install(context, table, &owner.own_id, record, content);
-        }
     }
 
     /// Makes new content visible to the application. The caller must have verified that `record` is

@@ -13,9 +13,10 @@ use rand::{RngExt, SeedableRng};
 use rand_pcg::Pcg64;
 
 use super::cluster::{ATTACKER, AttackCluster, JOINER, Security, VICTIM, issue};
+use crate::Member;
+use crate::byzantine::{ByzantineNode, sign_identity};
 use crate::crypto::{self, GossipKeyPair};
 use crate::sync::pages;
-use crate::{ByzantineNode, Member, sign_identity};
 use phalanx_gossip::member::{Generation, Incarnation, Lifecycle, MemberRecord, MemberState};
 use phalanx_gossip::wire::frame::{Frame, SyncPageEntry, WireAccusationKind};
 use phalanx_gossip::wire::hello::{IdentityClaims, SignedIdentity};

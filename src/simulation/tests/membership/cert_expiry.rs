@@ -98,15 +98,14 @@ fn periodic_certificate_reverification_keeps_connections() {
     let (mut network, nodes) = with_expiring_member(CertExpiryPolicy::Keep, age);
     let first = nodes[0];
     let before = links_to(&network, first, 1);
-    let membership = network.membership(first).unwrap();
-    let verified_at = membership.certificates().verified_at();
+    let next_reverification = |network: &Network| {
+        let certificates = network.membership(first).unwrap().certificates();
+        certificates.next_reverification().unwrap()
+    };
+    let due = next_reverification(&network);
     network.run_for(Duration::from_secs(25)).unwrap();
-    let membership = network.membership(first).unwrap();
     assert_eq!(
-        membership
-            .certificates()
-            .verified_at()
-            .saturating_since(verified_at),
+        next_reverification(&network).saturating_since(due),
         Duration::from_secs(20)
     );
     assert_eq!(

@@ -8,7 +8,8 @@ use crate::{
     FaultEffect, FaultRule, IpProtocol, LinkSet, Network, NetworkOptions, NodeId, PacketKind,
     plain_options,
 };
-use phalanx_protocol::{ByzantineNode, Membership, SwimConfig};
+use phalanx_protocol::byzantine::ByzantineNode;
+use phalanx_protocol::{Membership, SwimConfig};
 
 /// The cluster size for the large tests.
 const MEMBERS: u32 = 150;

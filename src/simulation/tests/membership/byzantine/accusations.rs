@@ -12,7 +12,8 @@ use crate::tests::membership::tls::formed;
 use crate::{Network, NodeId};
 use phalanx_gossip::member::{MemberId, MemberState};
 use phalanx_gossip::wire::update::AccusationKind;
-use phalanx_protocol::{ByzantineNode, Membership, MembershipOutput};
+use phalanx_protocol::byzantine::ByzantineNode;
+use phalanx_protocol::{Membership, MembershipOutput};
 
 /// The attacker's index in every cluster.
 const ATTACKER: usize = 1;

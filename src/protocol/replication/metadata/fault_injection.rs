@@ -1,0 +1,21 @@
+//! Lets tests install a member's metadata without fetching it.
+
+use super::MetadataStore;
+use crate::context::MembershipContext;
+use crate::links::LinkTable;
+use phalanx_gossip::wire::update::RecordRef;
+
+impl MetadataStore {
+    /// Takes a member's metadata straight from its own store, as if it had been fetched.
+    pub(crate) fn install_from(
+        &mut self,
+        context: &mut MembershipContext,
+        table: &LinkTable,
+        record: &RecordRef<'_>,
+        owner: Self,
+    ) {
+        if let Some(content) = owner.published {
+            self.install(context, table, &owner.own_id, record, content);
+        }
+    }
+}
