@@ -28,44 +28,69 @@ pub(crate) fn describe_format(bytes: &[u8]) -> String {
         _ if is_inline_pem_or_der(&String::from_utf8_lossy(bytes)) => {
             "the file is base64-encoded PEM"
         }
-        _ => der_format(bytes).unwrap_or("the file has no BEGIN line"),
+        _ => DerFormat::detect(bytes).map_or("the file has no BEGIN line", DerFormat::description),
     };
     format.to_owned()
 }
 
-/// Guesses what a DER file contains. Returns `None` unless it is a sequence with at least two
-/// elements.
-fn der_format(der: &[u8]) -> Option<&'static str> {
-    if ParsedCertificate::from_der_with_trailer(der).is_ok() {
-        return Some(
-            "the file is a DER certificate, which `openssl x509 -inform DER` can convert to PEM",
-        );
-    }
-    // Some CAs deliver these formats as BER with an indefinite length.
-    match der {
-        [0x30, 0x80, 0x02, 0x01, 0x03, ..] => return Some(PKCS12),
-        [0x30, 0x80, 0x06, ..] => return Some(PKCS7_DER),
-        _ => {}
-    }
-    let mut fields = DerFields::of(der)?;
-    let first = fields.next()?;
-    let second = fields.next()?;
-    Some(match (first.tag(), second.tag()) {
-        (Tag::Integer, Tag::Sequence) if first.data == [3] => PKCS12,
-        (Tag::Integer, _) | (Tag::Sequence, Tag::OctetString) => {
-            "the file is a DER private key, which `openssl pkey -inform DER` can convert to PEM"
+/// The kinds of binary file that are commonly supplied in place of PEM.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum DerFormat {
+    Certificate,
+    Pkcs7,
+    Pkcs12,
+    PrivateKey,
+    Unknown,
+}
+
+impl DerFormat {
+    /// Guesses what a DER file contains. Returns `None` unless it is a sequence with at least two
+    /// elements.
+    fn detect(der: &[u8]) -> Option<Self> {
+        if ParsedCertificate::from_der_with_trailer(der).is_ok() {
+            return Some(Self::Certificate);
         }
-        (Tag::Oid, _) => PKCS7_DER,
-        _ => "the file contains unrecognised DER data",
-    })
+        // Some CAs deliver these formats as BER with an indefinite length.
+        match der {
+            [0x30, 0x80, 0x02, 0x01, 0x03, ..] => return Some(Self::Pkcs12),
+            [0x30, 0x80, 0x06, ..] => return Some(Self::Pkcs7),
+            _ => {}
+        }
+        let mut fields = DerFields::of(der)?;
+        let first = fields.next()?;
+        let second = fields.next()?;
+        Some(match (first.tag(), second.tag()) {
+            (Tag::Integer, Tag::Sequence) if first.data == [3] => Self::Pkcs12,
+            (Tag::Integer, _) | (Tag::Sequence, Tag::OctetString) => Self::PrivateKey,
+            (Tag::Oid, _) => Self::Pkcs7,
+            _ => Self::Unknown,
+        })
+    }
+
+    const fn description(self) -> &'static str {
+        match self {
+            Self::Certificate => {
+                "the file is a DER certificate, which `openssl x509 -inform DER` can convert to PEM"
+            }
+            Self::Pkcs7 => {
+                "the file is a PKCS#7 bundle, which `openssl pkcs7 -print_certs -inform DER \
+                 -in chain.p7b -out chain.pem` can convert"
+            }
+            Self::Pkcs12 => "the file is PKCS#12",
+            Self::PrivateKey => {
+                "the file is a DER private key, which `openssl pkey -inform DER` can convert to PEM"
+            }
+            Self::Unknown => "the file contains unrecognised DER data",
+        }
+    }
 }
 
 pub(crate) fn is_pkcs7(der: &[u8]) -> bool {
-    der_format(der) == Some(PKCS7_DER)
+    DerFormat::detect(der) == Some(DerFormat::Pkcs7)
 }
 
 pub(crate) fn is_pkcs12(bytes: &[u8]) -> bool {
-    der_format(bytes) == Some(PKCS12)
+    DerFormat::detect(bytes) == Some(DerFormat::Pkcs12)
 }
 
 /// Returns whether `text` looks like certificate or key data, possibly base64-encoded, rather than
@@ -75,13 +100,11 @@ pub fn is_inline_pem_or_der(text: &str) -> bool {
     text.contains("-----BEGIN ")
         || text.contains("LS0tLS1CRUdJTi")
         || pem::decode_base64(text.as_bytes()).is_some_and(|bytes| {
-            bytes.windows(11).any(|window| window == b"-----BEGIN ") || der_format(&bytes).is_some()
+            bytes.windows(11).any(|window| window == b"-----BEGIN ")
+                || DerFormat::detect(&bytes).is_some()
         })
 }
 
-const PKCS7_DER: &str = "the file is a PKCS#7 bundle, which `openssl pkcs7 -print_certs -inform \
-    DER -in chain.p7b -out chain.pem` can convert";
 pub(crate) const PKCS7_PEM: &str = "the file is a PKCS#7 bundle, which `openssl pkcs7 -print_certs \
     -in chain.p7b -out chain.pem` can convert";
-const PKCS12: &str = "the file is PKCS#12";
 const UTF16: &str = "the file is UTF-16 text, as written by some Windows programs";
