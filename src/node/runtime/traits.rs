@@ -7,9 +7,10 @@
 
 use std::any::Any;
 use std::fmt;
-use std::future::poll_fn;
+use std::future::{pending, poll_fn};
 use std::io;
 use std::net::{IpAddr, SocketAddr};
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
@@ -151,6 +152,20 @@ impl dyn NodeRuntime + '_ {
         let (sender, result) = oneshot::channel();
         self.spawn_blocking(Box::new(move || drop(sender.send(work()))));
         result.await.ok()
+    }
+
+    /// Runs blocking work for a caller that can't continue without the result, so any panic is
+    /// passed on.
+    pub async fn unblock<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> T {
+        match self
+            .run_blocking(|| catch_unwind(AssertUnwindSafe(work)))
+            .await
+        {
+            Some(Ok(result)) => result,
+            Some(Err(panic)) => resume_unwind(panic),
+            // The tokio runtime is shutting down, and will drop the caller too.
+            None => pending().await,
+        }
     }
 }
 
