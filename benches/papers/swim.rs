@@ -78,8 +78,7 @@ impl SwimGroup {
             .run_until(PERIOD * 60, PERIOD / 20, Network::views_are_complete)
             .expect("invariants should hold");
         assert!(formed.is_some(), "seed {seed}: the cluster should form");
-        let no_connections = FaultRule::everywhere(Some(IpProtocol::Tcp), FaultEffect::Cut);
-        group.network.add_rule(no_connections);
+        group.cut_connections();
         group.run(40);
         group
     }
@@ -111,6 +110,13 @@ impl SwimGroup {
         self.network
             .run_for(PERIOD * periods)
             .expect("invariants should hold");
+    }
+
+    fn cut_connections(&mut self) {
+        self.network.add_rule(FaultRule::everywhere(
+            Some(IpProtocol::Tcp),
+            FaultEffect::Cut,
+        ));
     }
 
     fn add_loss(&mut self, percent: u32) {
@@ -257,22 +263,39 @@ pub(crate) fn expected_false_detections(loss: u32, relays: usize) -> f64 {
     (1.0 - q.powi(2)) * (1.0 - q.powi(4)).powi(exponent)
 }
 
-/// Joins 17 processes over 80 s with 10% datagram loss, and returns how many members the first
-/// process sees after 175 s.
-pub(crate) fn group_under_loss(suspicion: Duration, seed: u64) -> usize {
+/// What became of a group under packet loss.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct LossResult {
+    /// How many members the first process sees at the end.
+    pub(crate) members: usize,
+    /// How many times a process declared another dead, although none of them ever stops.
+    pub(crate) false_deaths: usize,
+}
+
+/// Joins 17 processes over 80 s while `loss` percent of datagrams are lost, and runs them until
+/// 175 s.
+pub(crate) fn group_under_loss(loss: u32, suspicion: Duration, seed: u64) -> LossResult {
     let setup = SwimExperimentSetup {
         members: 17,
         relays: 1,
         suspicion,
     };
     let mut group = SwimGroup::empty(seed);
-    group.add_loss(10);
+    group.add_loss(loss);
     for _ in 0..setup.members {
         group.join(setup);
         let gap = Duration::from_secs(5);
         group.network.run_for(gap).expect("invariants should hold");
     }
+    // Otherwise TCP would rescue every failed probe, and nobody would ever be suspected.
+    group.cut_connections();
     let rest = Duration::from_secs(175 - 85);
     group.network.run_for(rest).expect("invariants should hold");
-    group.network.live_members_seen_by(group.nodes[0])
+    let changes = group.network.transcript().changes();
+    LossResult {
+        members: group.network.live_members_seen_by(group.nodes[0]),
+        false_deaths: changes
+            .filter(|change| change.to.state == MemberState::Dead)
+            .count(),
+    }
 }

@@ -62,14 +62,21 @@ pub(crate) fn run() {
             100.0 * expected
         );
     }
-    for (name, suspicion) in [
-        ("with", PERIOD * suspicion_periods(17)),
-        ("without", Duration::from_millis(1)),
+    let (with, without) = (PERIOD * suspicion_periods(17), Duration::from_millis(1));
+    for (loss, name, suspicion) in [
+        (10, "with", with),
+        (10, "without", without),
+        (30, "with", with),
+        (30, "without", without),
     ] {
         let seeds: Vec<u64> = (1..=9).collect();
-        let mut sizes = parallel::map(&seeds, |seed| group_under_loss(suspicion, *seed));
+        let results = parallel::map(&seeds, |seed| group_under_loss(loss, suspicion, *seed));
+        let mut sizes: Vec<_> = results.iter().map(|result| result.members).collect();
         sizes.sort_unstable();
-        println!("17 join at 10 % loss, {name} suspicion: members after 175 s {sizes:?}");
+        let deaths: usize = results.iter().map(|result| result.false_deaths).sum();
+        println!(
+            "17 join at {loss} % loss, {name} suspicion: members after 175 s {sizes:?}, {deaths} false deaths in all"
+        );
     }
 }
 

@@ -75,12 +75,16 @@ fn probe_failure_rate_matches_swim_formula() {
     }
 }
 
+/// The paper loses 10% of datagrams. At that rate, our final check prevents false deaths even
+/// without a suspicion timeout, so it takes heavier loss to show what the timeout adds.
 #[test]
 fn suspicion_keeps_members_alive_under_packet_loss() {
-    let with = swim::group_under_loss(swim::PERIOD * swim::suspicion_periods(17), 1);
-    let without = swim::group_under_loss(MILLISECOND, 1);
-    println!(
-        "figure 17 at 10 % loss after 175 s: {with} members with suspicion, {without} without"
+    let with = swim::group_under_loss(30, swim::PERIOD * swim::suspicion_periods(17), 1);
+    let without = swim::group_under_loss(30, MILLISECOND, 1);
+    println!("figure 17 at 30 % loss after 175 s: {with:?} with suspicion, {without:?} without");
+    assert!(with.members >= 10, "{with:?}");
+    assert!(
+        2 * with.false_deaths < without.false_deaths,
+        "suspicion should prevent most false deaths: {with:?}, {without:?}"
     );
-    assert!(with >= 10 && with >= without);
 }
