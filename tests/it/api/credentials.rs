@@ -110,7 +110,8 @@ async fn reloads_survive_a_panicking_edit() -> TestResult {
         .start()
         .await?;
     let invalid = node.set_credentials(Credentials::pem("", "")).await;
-    assert!(invalid.is_err() && has_failed_reload(&node));
+    assert!(matches!(invalid, Err(ReloadError::Load(_))), "{invalid:?}");
+    assert!(has_failed_reload(&node));
     let handle = node.clone();
     let caller = tokio::spawn(async move {
         let edit = |tls: &mut phalanx::TlsConfig| {
@@ -151,7 +152,10 @@ fn tls_settings_without_credentials_prevent_start() {
             &network,
             &[("ENABLED", "true"), ("PRIVATEKEYPATH", "a.key")],
         );
-        assert!(half.is_err(), "a key without a chain should be rejected");
+        let error = half
+            .expect_err("a key without a chain should be rejected")
+            .to_string();
+        assert!(error.contains("CERTIFICATECHAINPATH is not set"), "{error}");
 
         let disabled = [("ENABLED", "false"), ("PEERIDENTITY_DNS", "node")];
         let node = load(&network, &disabled)?.start().await?;

@@ -365,3 +365,21 @@ pub(crate) fn replace_files(current: &NodeCertFiles, replacement: &NodeCertFiles
     fs::copy(&replacement.key, &current.key).unwrap();
     fs::copy(&replacement.chain, &current.chain).unwrap();
 }
+
+/// What [`curl_status`] returns if the server accepted the connection but hung up without a
+/// response.
+pub(crate) const TLS_REFUSED: &str = "refused by TLS";
+
+/// Returns the HTTP status that curl printed, or else why it got no response.
+///
+/// curl prints `000` for every failure, so that alone can't tell a refused certificate from a
+/// server that has crashed or a file that is missing.
+pub(crate) fn curl_status(exit: ExitStatus, printed: &[u8]) -> String {
+    match exit.code() {
+        Some(0) => String::from_utf8_lossy(printed).into_owned(),
+        // A TLS 1.3 client may notice the refusal during the handshake (35), or only once it sends
+        // (55) or receives (52, 56).
+        Some(35 | 52 | 55 | 56) => TLS_REFUSED.to_owned(),
+        _ => format!("curl failed with {exit}"),
+    }
+}

@@ -2,6 +2,7 @@
 
 use super::cluster::SwimCluster;
 use super::*;
+use crate::swim::probe::awareness::HealthEvent;
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -407,12 +408,14 @@ fn late_acks_from_several_members_worsen_local_health() {
 #[test]
 fn refused_fallback_probe_causes_no_suspicion() {
     for (outcome, expected, awareness) in [
-        (FallbackProbeOutcome::Refused, MemberState::Alive, 0),
-        (FallbackProbeOutcome::Failed, MemberState::Suspect, 1),
+        (FallbackProbeOutcome::Refused, MemberState::Alive, 1),
+        (FallbackProbeOutcome::Failed, MemberState::Suspect, 2),
     ] {
         let (mut swim, start, target, _) = start_probe(SwimConfig::lan());
         let asked = start + swim.context.config.probe_timeout;
         let (_, fallback) = requested_relays(&mut swim, asked);
+        // A perfect score couldn't improve anyway.
+        swim.prober.awareness.record(HealthEvent::WokeLate);
         swim.handle_fallback(asked, fallback, outcome);
         swim.handle_timeout(start + SECOND);
         assert_eq!(state(&swim, &target), Some(expected), "{outcome:?}");

@@ -8,6 +8,7 @@ use tokio::time::sleep;
 use super::leave::{Setup, cluster, counter, id, log_lines, millis};
 use crate::for_each_seed;
 use crate::tests::secs;
+use phalanx_messages::MessageError;
 use phalanx_node::{HandlerError, MessagingConfig, Request};
 use phalanx_test_support::seeds;
 
@@ -28,7 +29,11 @@ fn failed_one_way_handlers_are_counted_and_logged() {
                 messenger.send(&id(2), "parse", payload).await?;
             }
             // A failed request isn't counted or logged, since its caller sees the error.
-            messenger.request(&id(2), "parse", "").await.unwrap_err();
+            let reply = messenger.request(&id(2), "parse", "").await;
+            assert!(
+                matches!(reply, Err(MessageError::HandlerFailed { .. })),
+                "{reply:?}"
+            );
             sleep(secs(61)).await;
             assert_eq!(two.messenger().stats().one_way_failures, failures);
             assert_eq!(log_lines(&network, "invalid digit"), warnings);

@@ -50,7 +50,8 @@ fn broadcast_reports_each_outcome_as_it_comes() {
         }
         assert!(began.elapsed() < secs(1));
         let (member, outcome) = outcomes.next().await.ok_or("an outcome is missing")?;
-        assert!(member == id("3") && outcome.is_err());
+        // The paused member is declared dead while it is still being dialed.
+        assert_eq!((member, outcome), (id("3"), Err(MessageError::NotAMember)));
         assert_eq!(outcomes.next().await, None);
         Ok(())
     });

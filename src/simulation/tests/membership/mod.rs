@@ -31,7 +31,7 @@ fn record_signatures_are_verified_only_once() {
         });
         let records = network.membership(node).unwrap().stats().records;
         assert!(
-            records.verified <= adopted.count() as u64,
+            (1..=adopted.count() as u64).contains(&records.verified),
             "only adopted records should be verified: {records:?}"
         );
         assert_eq!(

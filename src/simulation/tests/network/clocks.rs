@@ -23,6 +23,10 @@ fn probe_timers_follow_monotonic_clock() {
         started(&network) - before
     };
     let baseline = probes(ClockChange::Drift(0));
+    assert!(
+        baseline >= 90,
+        "expected about one probe a second, got {baseline}"
+    );
     for (change, percent) in [
         (ClockChange::Drift(200), 100),
         (ClockChange::Drift(500_000), 150),

@@ -92,7 +92,11 @@ fn leave_is_acknowledged_after_it_cancels_requests() {
             ),
             "{left:?}"
         );
-        assert!(call.await?.is_err());
+        let reply = call.await?;
+        assert!(
+            matches!(reply, Err(MessageError::Closed { .. })),
+            "{reply:?}"
+        );
         Ok(())
     });
 }

@@ -251,6 +251,8 @@ fn admin_server_requires_token_over_tls() {
     assert!(err.contains("help: check the path"), "{err}");
     let plain = request(fixture.admin_port(0), "GET", "/members");
     assert!(plain.is_err() || plain.is_ok_and(|(head, _)| !head.contains("200")));
+    let (code, _, err) = list_members(TOKEN);
+    assert_eq!(code, Some(0), "the node should still be running: {err}");
 }
 
 #[test]

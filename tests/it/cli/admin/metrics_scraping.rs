@@ -12,7 +12,8 @@ use serde_json::Value;
 use super::http_api::certificate;
 use crate::api::revocation::key_hash;
 use crate::cli::fixture::{
-    BrokerFixture, BrokerProcess, BrokerSecurity, TIMEOUT, alive, request, wait_for_view,
+    BrokerFixture, BrokerProcess, BrokerSecurity, TIMEOUT, TLS_REFUSED, alive, curl_status,
+    request, wait_for_view,
 };
 use crate::support::{ChildProcess, free_ports, wait_until};
 
@@ -89,7 +90,7 @@ impl TlsAdminBroker {
         }
         let url = format!("https://localhost:{port}{path}");
         let output = command.args(["--ipv4", &url]).output().unwrap();
-        String::from_utf8(output.stdout).unwrap()
+        curl_status(output.status, &output.stdout)
     }
 }
 
@@ -114,7 +115,11 @@ fn scraper_certificate_grants_only_metrics() {
     }
     let needing = TlsAdminBroker::start("need");
     for path in ["/metrics", "/ready"] {
-        assert_eq!(needing.status(path, Client::Anonymous), "000", "{path}");
+        assert_eq!(
+            needing.status(path, Client::Anonymous),
+            TLS_REFUSED,
+            "{path}"
+        );
     }
     // Scrapers can't authenticate with a certificate from the cluster's CA or from the server's own
     // CA.
@@ -125,7 +130,7 @@ fn scraper_certificate_grants_only_metrics() {
         ),
         ..needing
     };
-    assert_eq!(own.status("/metrics", Client::WithCertificate), "000");
+    assert_eq!(own.status("/metrics", Client::WithCertificate), TLS_REFUSED);
 }
 
 #[test]
@@ -165,6 +170,8 @@ fn revoked_scraper_loses_its_open_connection() {
     let key = CertificateInfo::of(&certificates[0]).unwrap().key_sha256;
     fs::write(directory.join("revoked"), key.to_string()).unwrap();
     wait_for_status("000");
+    // curl would print the same if the broker had crashed.
+    assert_eq!(server.status("/ready", Client::Anonymous), "204");
 }
 
 /// The node has no list to share, so the port follows the file by the same rule.
@@ -209,11 +216,11 @@ fn scraper_stays_revoked_without_cluster_tls() {
     // The port's own key no longer matches, as happens halfway through a renewal.
     fs::copy(&server.scraper.1, &key).unwrap();
     fs::write(&revoked, &entry).unwrap();
-    wait_for_status("000");
+    wait_for_status(TLS_REFUSED);
 
     fs::write(&revoked, "").unwrap();
     server.broker.process.wait_for_stderr("no longer listed");
-    assert_eq!(scrape(), "000");
+    assert_eq!(scrape(), TLS_REFUSED);
 
     fs::write(&revoked, format!("# {entry}")).unwrap();
     wait_for_status("200");
@@ -312,7 +319,7 @@ fn rejected_scraper_is_logged_with_remedy() {
     }
     let server = TlsAdminBroker::start("need");
     for _ in 0..3 {
-        assert_eq!(server.status("/metrics", Client::Anonymous), "000");
+        assert_eq!(server.status("/metrics", Client::Anonymous), TLS_REFUSED);
     }
     let chain = server.fixture.directory().join("management.pem");
     let key = server.fixture.directory().join("management.key");
@@ -320,7 +327,10 @@ fn rejected_scraper_is_logged_with_remedy() {
         scraper: (chain, key),
         ..server
     };
-    assert_eq!(foreign.status("/metrics", Client::WithCertificate), "000");
+    assert_eq!(
+        foreign.status("/metrics", Client::WithCertificate),
+        TLS_REFUSED
+    );
     assert!(request(foreign.fixture.admin_port(0), "GET", "/metrics").is_err());
     wait_until("the log has each cause", TIMEOUT, || {
         let log = foreign.broker.process.stderr();

@@ -146,7 +146,8 @@ fn rolling_update_to_plaintext_needs_explicit_setting() {
             count => Err(count.to_string()),
         }
     });
-    assert!(is_ready(&fixture, 2).is_err());
+    let response = is_ready(&fixture, 2).unwrap_err();
+    assert!(response.starts_with("HTTP/1.0 503"), "{response}");
 
     let off = [("ZEEBE_BROKER_NETWORK_SECURITY_ENABLED", "false")];
     for id in (0..SIZE).rev() {

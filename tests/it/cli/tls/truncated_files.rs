@@ -10,7 +10,9 @@ use serde_json::Value;
 use tokio::runtime::Runtime;
 
 use crate::api::revocation::key_hash;
-use crate::cli::fixture::{BrokerFixture, BrokerProcess, BrokerSecurity, TIMEOUT};
+use crate::cli::fixture::{
+    BrokerFixture, BrokerProcess, BrokerSecurity, TIMEOUT, TLS_REFUSED, curl_status,
+};
 use crate::support::{wait_until, with_timeout};
 
 const TOKENS: [&str; 2] = ["8d6bff1b2c0e4a7f93d51a", "3f97a4e0c2b1ffb6d8c07e"];
@@ -186,12 +188,13 @@ impl GuardedBroker {
             assert_eq!(self.join(certificate, token), Err(expected), "{context:?}");
         }
         for half in TOKENS.map(|token| &token[..token.len() / 2]) {
-            assert!(self.join(&member, Some(half)).is_err(), "{context:?}");
+            let joined = self.join(&member, Some(half));
+            assert_eq!(joined, Err(RefusalCode::TokenMismatch), "{context:?}");
             let (status, _) = self.curl("/members", &["--oauth2-bearer", half]);
             assert_eq!(status, "401", "{context:?}");
         }
         assert_eq!(self.curl("/metrics", &[]).0, "401", "{context:?}");
-        assert_eq!(self.scrape("revoked-scraper"), "000", "{context:?}");
+        assert_eq!(self.scrape("revoked-scraper"), TLS_REFUSED, "{context:?}");
     }
 
     /// Replaces the list with one that only names the other scraper.
@@ -200,7 +203,7 @@ impl GuardedBroker {
     /// has caught up with every earlier reload.
     fn assert_new_revocations_apply(&self) {
         self.reload("revoked", &key_hash(&self.scraper.leaf));
-        self.wait_for_scrape("scraper", "000");
+        self.wait_for_scrape("scraper", TLS_REFUSED);
         self.assert_outsiders_refused("a replaced list");
         let member = self.ca.issue("node-1");
         assert_eq!(self.join(&member, Some(TOKENS[0])), Ok(()));
@@ -248,7 +251,7 @@ impl GuardedBroker {
         });
     }
 
-    /// Returns the response's status and body. The status is `000` if the connection fails.
+    /// Returns the response's status and body.
     fn curl(&self, path: &str, options: &[&str]) -> (String, String) {
         let url = format!("https://127.0.0.1:{}{path}", self.fixture.admin_port(0));
         let output = Command::new("curl")
@@ -257,7 +260,7 @@ impl GuardedBroker {
             .current_dir(self.fixture.directory())
             .output()
             .unwrap();
-        let text = |bytes| String::from_utf8(bytes).unwrap();
-        (text(output.stderr), text(output.stdout))
+        let status = curl_status(output.status, &output.stderr);
+        (status, String::from_utf8(output.stdout).unwrap())
     }
 }
