@@ -27,6 +27,8 @@ mod execution;
 mod expectation_tests;
 #[cfg(test)]
 mod mutation_tests;
+#[cfg(test)]
+mod reference_tests;
 mod spec;
 
 use std::path::{Path, PathBuf};
