@@ -376,33 +376,75 @@ fn rtt_above_probe_timeout_causes_no_suspicion() {
     assert_eq!(cluster.swim(0).prober().awareness(), 2);
 }
 
+/// A node that probes three members, which ack after a delay of the test's choosing.
+struct DelayedAcks {
+    swim: Swim,
+    now: Timestamp,
+    acks: Vec<(Timestamp, String, u64)>,
+    worst_awareness: u32,
+}
+
+impl DelayedAcks {
+    fn new() -> Self {
+        let members = ["a", "b", "c"].map(|id| record(id, 1, 0));
+        Self {
+            swim: swim_with_members(SwimConfig::lan(), &members),
+            now: START,
+            acks: Vec::new(),
+            worst_awareness: 0,
+        }
+    }
+
+    /// Runs the node and returns its actions. `delay` gives each member's delay in milliseconds, or
+    /// `None` if the member doesn't answer.
+    fn run(&mut self, duration: Duration, delay: impl Fn(&str) -> Option<u64>) -> Vec<SwimAction> {
+        let end = self.now + duration;
+        let mut all = Vec::new();
+        while self.now < end {
+            let now = self.now + Duration::from_millis(10);
+            let actions = run_until(&mut self.swim, now);
+            for (to, body) in sends(&actions) {
+                let message = GossipBody::decode(body).unwrap().message;
+                if let (GossipMessage::Ping { probe, .. }, Some(delay)) = (message, delay(to)) {
+                    let due = now + Duration::from_millis(delay);
+                    self.acks.push((due, to.to_owned(), probe));
+                }
+            }
+            for (_, from, probe) in self.acks.extract_if(.., |(due, ..)| *due <= now) {
+                receive(&mut self.swim, now, &from, &ack(probe), &[]);
+            }
+            self.worst_awareness = self.worst_awareness.max(self.swim.prober().awareness());
+            self.now = now;
+            all.extend(actions);
+        }
+        all
+    }
+}
+
 /// A single late member says nothing about this node's health.
 #[test]
 fn late_acks_from_several_members_worsen_local_health() {
     for (late, expected) in [(&["a"][..], 0), (&["a", "b", "c"], 2)] {
-        let mut swim = swim_with_members(
-            SwimConfig::lan(),
-            &["a", "b", "c"].map(|id| record(id, 1, 0)),
-        );
-        let mut acks = Vec::new();
-        let mut worst = 0;
-        for at in (0..30_000).step_by(10).map(Duration::from_millis) {
-            let now = START + at;
-            let actions = run_until(&mut swim, now);
-            for (to, body) in sends(&actions) {
-                if let GossipMessage::Ping { probe, .. } = GossipBody::decode(body).unwrap().message
-                {
-                    let delay = if late.contains(&to) { 400 } else { 10 };
-                    acks.push((now + Duration::from_millis(delay), to.to_owned(), probe));
-                }
-            }
-            for (_, from, probe) in acks.extract_if(.., |(due, ..)| *due <= now) {
-                receive(&mut swim, now, &from, &ack(probe), &[]);
-            }
-            worst = worst.max(swim.prober().awareness());
-        }
-        assert_eq!(worst, expected, "{late:?}");
+        let mut node = DelayedAcks::new();
+        node.run(30 * SECOND, |id| {
+            Some(if late.contains(&id) { 400 } else { 10 })
+        });
+        assert_eq!(node.worst_awareness, expected, "{late:?}");
     }
+}
+
+#[test]
+fn late_acks_stop_triggering_indirect_probes() {
+    let fallbacks = |actions: Vec<SwimAction>| {
+        let is_fallback = |action: &&SwimAction| matches!(action, SwimAction::FallbackProbe { .. });
+        actions.iter().filter(is_fallback).count()
+    };
+    let mut node = DelayedAcks::new();
+    assert_eq!(fallbacks(node.run(30 * SECOND, |_| Some(400))), 1);
+
+    // Once acks are on time again, the next delay is a surprise like the first.
+    assert_eq!(fallbacks(node.run(30 * SECOND, |_| Some(10))), 0);
+    assert_eq!(fallbacks(node.run(30 * SECOND, |_| Some(400))), 1);
 }
 
 #[test]
