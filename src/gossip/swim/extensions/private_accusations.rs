@@ -5,15 +5,16 @@
 //! health is poor or nobody is answering it, the node keeps its accusations private. The exception
 //! is when a nack shows that a relay can't reach the target either.
 //!
-//! Since no other member knows about a private suspicion, this node notifies the suspect itself on
-//! every gossip tick, both directly and through a relay. It also moves the suspect up the probe
-//! order.
+//! Since no other member knows about a private suspicion, this node notifies the suspect itself,
+//! both directly and through a relay, and moves it up the probe order. The notification is repeated
+//! on every gossip tick, unless recent acks were [late](super::late_acks). The answer is then
+//! probably just slow too, so the node gives it time to arrive.
 //!
 //! In simulations where one of ten nodes lost 80 % of its packets for two minutes, healthy members
 //! suspected each other 0.2 times per run, against 205 times without this extension.
 //!
-//! Tested by `unhealthy_node_does_not_gossip_suspicions` and
-//! `private_suspicion_is_sent_through_relay`.
+//! Tested by `unhealthy_node_does_not_gossip_suspicions`, `private_suspicion_is_sent_through_relay`
+//! and `private_suspicion_is_repeated_less_often_after_late_acks`.
 
 use crate::swim::SwimConfig;
 use crate::swim::probe::awareness::UNHEALTHY_SCORE;

@@ -448,6 +448,30 @@ fn late_acks_stop_triggering_indirect_probes() {
 }
 
 #[test]
+fn private_suspicion_is_repeated_less_often_after_late_acks() {
+    for (delay, expected) in [(10, 16..=24), (900, 2..=8)] {
+        let mut node = DelayedAcks::new();
+        node.run(30 * SECOND, |_| Some(delay));
+        let is_suspect = |member: &Member| member.state() == MemberState::Suspect;
+        while !node.swim.members().any(is_suspect) {
+            node.run(SECOND / 100, |_| None);
+        }
+        let suspect = node.swim.members().find(|member| is_suspect(member));
+        let suspect = suspect.unwrap().id().clone();
+        let actions = node.run(4 * SECOND, |_| None);
+        let notifications = sends(&actions).into_iter().filter(|(_, body)| {
+            let message = GossipBody::decode(body).unwrap().message;
+            matches!(message, GossipMessage::PingReq { target, .. } if target == suspect.as_str())
+        });
+        let count = notifications.count();
+        assert!(
+            expected.contains(&count),
+            "{count} after acks of {delay} ms"
+        );
+    }
+}
+
+#[test]
 fn refused_fallback_probe_causes_no_suspicion() {
     for (outcome, expected, awareness) in [
         (FallbackProbeOutcome::Refused, MemberState::Alive, 1),

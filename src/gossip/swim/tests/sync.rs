@@ -270,8 +270,7 @@ fn accusations_forwarded_per_gossip_round_are_bounded() {
     // Discard the probes triggered by the tombstones.
     drain(&mut a);
     for notified in [REMOTE_ACCUSATIONS_MAX, 1] {
-        let targets = a.order.sample(&mut a.context.rng, 2);
-        a.messages().gossip(START, &targets);
+        a.messages().notify_accused(START, START);
         assert_eq!(sends(&drain(&mut a)).len(), notified);
     }
     assert_eq!(a.dissemination.next_timeout(true), None);
