@@ -45,6 +45,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crate::member::Generation;
+use crate::swim::probe::in_flight::{Probe, ProbeCause};
 use crate::swim::probe::pings::PingPurpose;
 use crate::swim::probe::prober::{ProbeHandler, ProbeResult};
 use crate::swim::state::index::MemberIndex;
@@ -146,11 +147,17 @@ impl Swim {
 }
 
 impl ProbeHandler<'_> {
-    /// Requests idle connections to the probe's target and to the member at the mirrored position
-    /// in the probe order. Every member is covered within half a round. If the process at either
-    /// end later exits, its kernel will then have a connection to close.
-    pub(crate) fn monitor(&mut self, target: MemberIndex) {
-        for member in std::iter::once(target).chain(self.order.opposite()) {
+    /// Requests an idle connection to the target of an acked probe. If the process at either end
+    /// later exits, its kernel will then have a connection to close.
+    ///
+    /// A timely ack suggests that there is CPU to spare, so the member at the mirrored position in
+    /// the probe order is dialed too. This covers every member within half a round.
+    pub(crate) fn monitor(&mut self, probe: &Probe) {
+        if probe.cause != ProbeCause::Turn {
+            return;
+        }
+        let opposite = self.order.opposite().filter(|_| !probe.is_late(self.now));
+        for member in std::iter::once(probe.target).chain(opposite) {
             let to = self.sender.view.members.member(member).id().clone();
             self.sender.context.push(SwimAction::Connect { to });
         }

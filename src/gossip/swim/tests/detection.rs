@@ -448,6 +448,20 @@ fn late_acks_stop_triggering_indirect_probes() {
 }
 
 #[test]
+fn idle_connections_wait_for_ack() {
+    for (delay, expected) in [(Some(10), 2), (Some(400), 1), (None, 0)] {
+        let mut node = DelayedAcks::new();
+        let mut actions = Vec::new();
+        while node.swim.stats().probes_started == 0 {
+            actions.extend(node.run(SECOND / 100, |_| delay));
+        }
+        actions.extend(node.run(SECOND / 2, |_| delay));
+        actions.retain(|action| matches!(action, SwimAction::Connect { .. }));
+        assert_eq!(actions.len(), expected, "acks after {delay:?} ms");
+    }
+}
+
+#[test]
 fn private_suspicion_is_repeated_less_often_after_late_acks() {
     for (delay, expected) in [(10, 16..=24), (900, 2..=8)] {
         let mut node = DelayedAcks::new();
