@@ -22,6 +22,8 @@ pub(crate) struct MessageLayer;
 impl MessageLayer {
     pub(crate) fn handle_dial_started(&self, _: &MemberId, _: Result<LinkId, ConnectError>) {}
 
+    pub(crate) fn handle_dial_answered(&self, _: LinkId) {}
+
     pub(crate) fn handle_dial_failed(&self, _: LinkId, _: RefusalCode) {}
 
     pub(crate) async fn serve(self: Arc<Self>, _: MessageLink) -> LinkEnd {

@@ -6,8 +6,9 @@
 //!
 //! Dialing a host that no longer exists hangs until the handshake times out, which mustn't hold up
 //! the other addresses. Whenever a dial stays silent for a second, the node may therefore start two
-//! more dials. While a round is waiting on silent dials or a slow lookup, it also retries addresses
-//! that were busy or failed immediately.
+//! more dials. A dial that the host has accepted makes no such room, however slow its handshake is,
+//! since the cause is usually a shortage of CPU. While a round is waiting on overdue dials or a slow
+//! lookup, it also retries addresses that were busy or failed immediately.
 //!
 //! Since DNS caches can serve stale addresses for a while, host names are also re-resolved at a
 //! fixed interval, and any new address immediately starts a new round.
@@ -37,8 +38,8 @@ const SEEN_MAX: usize = 1_024;
 const DIALS_MAX: usize = 3;
 /// Maximum number of concurrent dials, including silent ones.
 const ALL_DIALS_MAX: usize = 64;
-/// How long a dial may go unanswered before it's considered silent. This is longer than an
-/// intercontinental handshake, since unnecessary joins slow down cluster startup.
+/// How long a contact point may take to authenticate before its dial is overdue. This is longer
+/// than an intercontinental handshake, since unnecessary joins slow down cluster startup.
 const SILENCE_TIMEOUT: Duration = Duration::from_secs(1);
 
 const _: () = assert!(ALL_DIALS_MAX < ATTEMPTS_MAX);
@@ -118,14 +119,21 @@ pub(super) struct ClusterBootstrap {
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum ContactAttemptState {
     Waiting,
-    /// Holds the time at which the dial will be considered silent.
-    Dialing(Timestamp),
-    Silent,
+    /// Holds the time at which the dial will be overdue.
+    Dialing(HostResponse, Timestamp),
+    Overdue(HostResponse),
     /// The peer has authenticated and the join is under way.
     Joining,
     /// Holds the outcome and a retry time. The address is only retried if the round is still held
     /// up at that time.
     Ended(ContactOutcome, Option<Timestamp>),
+}
+
+/// Whether the host has accepted a dial's TCP connection.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum HostResponse {
+    Silent,
+    Answered,
 }
 
 impl ClusterBootstrap {
@@ -242,11 +250,13 @@ impl ClusterBootstrap {
 
     /// Returns the next addresses to dial, in random order.
     pub(super) fn next_dials(&mut self, now: Timestamp, rng: &mut Pcg64) -> Vec<SocketAddr> {
-        use ContactAttemptState::{Dialing, Ended, Joining, Silent, Waiting};
+        use ContactAttemptState::{Dialing, Ended, Joining, Overdue, Waiting};
         let mut unanswered = Vec::new();
         for (addr, state) in &mut self.addrs {
-            if matches!(*state, Dialing(silent_at) if silent_at <= now) {
-                *state = Silent;
+            if let Dialing(response, overdue_at) = *state
+                && overdue_at <= now
+            {
+                *state = Overdue(response);
                 unanswered.push(*addr);
             }
         }
@@ -255,13 +265,14 @@ impl ClusterBootstrap {
         for addr in unanswered {
             self.record_unreachable(addr);
         }
-        let silent = self.silent_len();
+        let is_silent = |response: &HostResponse| *response == HostResponse::Silent;
+        let silent = self.overdue().filter(is_silent).count();
         let is_held_up = self.is_held_up();
         let mut busy = 0;
         for state in self.addrs.values_mut() {
             match *state {
                 Ended(_, Some(retry_at)) if is_held_up && retry_at <= now => *state = Waiting,
-                Dialing(_) | Silent | Joining => busy += 1,
+                Dialing(..) | Overdue(_) | Joining => busy += 1,
                 Waiting | Ended(..) => {}
             }
         }
@@ -270,16 +281,25 @@ impl ClusterBootstrap {
         let mut dial = Vec::new();
         while busy + dial.len() < limit && !waiting.is_empty() {
             let addr = waiting.swap_remove(rng.random_range(0..waiting.len()));
-            self.addrs.insert(addr, Dialing(now + SILENCE_TIMEOUT));
+            let state = Dialing(HostResponse::Silent, now + SILENCE_TIMEOUT);
+            self.addrs.insert(addr, state);
             dial.push(addr);
         }
         dial
     }
 
+    /// Records that the host at `addr` has accepted our connection.
+    pub(super) fn record_answer(&mut self, addr: SocketAddr) {
+        use ContactAttemptState::{Dialing, Overdue};
+        if let Some(Dialing(response, _) | Overdue(response)) = self.addrs.get_mut(&addr) {
+            *response = HostResponse::Answered;
+        }
+    }
+
     /// Records that a peer has authenticated at `addr`.
-    pub(super) fn record_response(&mut self, addr: SocketAddr) {
-        use ContactAttemptState::{Dialing, Joining, Silent};
-        if let Some(state @ (Dialing(_) | Silent)) = self.addrs.get_mut(&addr) {
+    pub(super) fn record_authenticated(&mut self, addr: SocketAddr) {
+        use ContactAttemptState::{Dialing, Joining, Overdue};
+        if let Some(state @ (Dialing(..) | Overdue(_))) = self.addrs.get_mut(&addr) {
             *state = Joining;
         }
     }
@@ -294,11 +314,11 @@ impl ClusterBootstrap {
         let Some(state) = self.addrs.get_mut(&addr) else {
             return;
         };
-        let failed_quickly = matches!(state, ContactAttemptState::Dialing(_));
+        let failed_quickly = matches!(state, ContactAttemptState::Dialing(..));
         let is_resolving = !self.resolving.is_empty();
         let retry_at = match &outcome {
             ContactOutcome::Busy(until) => Some((*until).max(now + BACKOFF_MIN)),
-            // Only retry silent dials while a lookup is pending, or the round would never end.
+            // Only retry overdue dials while a lookup is pending, or the round would never end.
             ContactOutcome::Unreachable if failed_quickly || is_resolving => {
                 Some(now + self.backoff)
             }
@@ -387,7 +407,7 @@ impl ClusterBootstrap {
     pub(super) fn next_timeout(&self) -> Option<Timestamp> {
         let is_held_up = self.is_held_up();
         let deadlines = self.addrs.values().filter_map(|state| match *state {
-            ContactAttemptState::Dialing(silent_at) => Some(silent_at),
+            ContactAttemptState::Dialing(_, overdue_at) => Some(overdue_at),
             ContactAttemptState::Ended(_, retry_at) if is_held_up => retry_at,
             _ => None,
         });
@@ -406,24 +426,26 @@ impl ClusterBootstrap {
         &self.points
     }
 
-    /// Returns whether a join is under way or may be about to start. Unanswered dials stop counting
-    /// once the first goes silent, or a long list of lost hosts would take several seconds.
+    /// Returns whether a join is under way or may be about to start. Dials stop counting once the
+    /// first is overdue, or a long list of lost or frozen hosts would take several seconds.
     pub(super) fn expects_answer(&self) -> bool {
         self.addrs.values().any(|state| match state {
             ContactAttemptState::Joining => true,
-            ContactAttemptState::Dialing(_) => self.silent_len() == 0,
+            ContactAttemptState::Dialing(..) => self.overdue().next().is_none(),
             _ => false,
         })
     }
 
-    /// Returns whether the round is waiting for a lookup or a silent dial.
+    /// Returns whether the round is waiting for a lookup or an overdue dial.
     fn is_held_up(&self) -> bool {
-        !self.resolving.is_empty() || self.silent_len() > 0
+        !self.resolving.is_empty() || self.overdue().next().is_some()
     }
 
-    fn silent_len(&self) -> usize {
-        let is_silent = |state: &&ContactAttemptState| **state == ContactAttemptState::Silent;
-        self.addrs.values().filter(is_silent).count()
+    fn overdue(&self) -> impl Iterator<Item = HostResponse> + '_ {
+        self.addrs.values().filter_map(|state| match state {
+            ContactAttemptState::Overdue(response) => Some(*response),
+            _ => None,
+        })
     }
 
     fn waiting(&self) -> impl Iterator<Item = SocketAddr> + '_ {
@@ -458,7 +480,7 @@ impl ClusterBootstrap {
             && self
                 .addrs
                 .values()
-                .any(|state| matches!(state, Dialing(_) | Ended(ContactOutcome::OwnAddress, _)))
+                .any(|state| matches!(state, Dialing(..) | Ended(ContactOutcome::OwnAddress, _)))
     }
 
     /// Determines a finished round's overall result.
@@ -780,19 +802,46 @@ mod tests {
     #[test]
     fn only_silent_dials_make_room() {
         let ports: Vec<_> = (2..200).collect();
-        for (responds, expected) in [(false, [3, 6, 12, 24, 19, 0]), (true, [3, 0, 0, 0, 0, 0])] {
+        type Response = fn(&mut ClusterBootstrap, SocketAddr);
+        let rows: [(Response, _); 3] = [
+            (|_, _| {}, [3, 6, 12, 24, 19, 0]),
+            (ClusterBootstrap::record_answer, [3, 0, 0, 0, 0, 0]),
+            (ClusterBootstrap::record_authenticated, [3, 0, 0, 0, 0, 0]),
+        ];
+        for (respond, expected) in rows {
             let mut round = BootstrapFixture::start(&[&ports]);
             let counts = [0, 1, 2, 3, 4, 5].map(|second| {
                 let now = NOW + SILENCE_TIMEOUT * second;
                 let dialed = round.contacts.next_dials(now, &mut round.rng);
-                for addr in dialed.iter().filter(|_| responds) {
-                    round.contacts.record_response(*addr);
+                for addr in &dialed {
+                    respond(&mut round.contacts, *addr);
                 }
                 dialed.len()
             });
             assert_eq!(counts, expected);
             assert_eq!(round.contacts.next_timeout(), None);
         }
+    }
+
+    #[test]
+    fn frozen_contact_points_delay_neither_other_dials_nor_readiness() {
+        let BootstrapFixture {
+            mut contacts,
+            mut rng,
+        } = BootstrapFixture::start(&[&[2, 3, 4, 5]]);
+        let [first, second, down] = contacts.next_dials(NOW, &mut rng)[..] else {
+            panic!("three addresses should be dialed");
+        };
+        contacts.record_answer(first);
+        contacts.record_answer(second);
+        contacts.record_outcome(NOW, down, ContactOutcome::Unreachable);
+        let [running] = contacts.next_dials(NOW, &mut rng)[..] else {
+            panic!("the last address should be dialed");
+        };
+        contacts.record_outcome(NOW, running, ContactOutcome::Done);
+        assert!(contacts.expects_answer());
+        contacts.next_dials(NOW + SILENCE_TIMEOUT, &mut rng);
+        assert!(!contacts.expects_answer());
     }
 
     #[test]

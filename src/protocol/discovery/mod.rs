@@ -361,6 +361,11 @@ impl Discovery {
         None
     }
 
+    /// Records that the host at `addr` has accepted a join's connection.
+    pub(super) fn record_answer(&mut self, addr: SocketAddr) {
+        self.bootstrap.record_answer(addr);
+    }
+
     /// Handles the outcome of a join attempt.
     pub(super) fn handle_join_ended(
         &mut self,

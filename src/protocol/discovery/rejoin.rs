@@ -89,7 +89,7 @@ impl Discovery {
         cluster_match: ClusterMatch,
     ) -> bool {
         if target.reason == JoinReason::Contact {
-            self.bootstrap.record_response(target.addr);
+            self.bootstrap.record_authenticated(target.addr);
             return true;
         }
         if let ClusterMatch::Other(origin) = cluster_match {

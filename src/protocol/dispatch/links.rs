@@ -19,12 +19,22 @@ use phalanx_gossip::wire::refusal::RefusalCode;
 
 // Opening and receiving.
 impl Membership {
+    /// Stops treating a dial as silent. If the handshake is slow from here on, one of the two nodes
+    /// is probably busy, and more dials would only add to its load.
+    pub(crate) fn handle_answered(&mut self, link: LinkId) {
+        self.links.record_answer(self.context.now, link);
+        if let Some(addr) = self.outgoing.addr(link) {
+            self.discovery.record_answer(addr);
+        }
+    }
+
     /// Starts the handshake on a new connection. The dialer speaks first.
     pub(crate) fn handle_opened(&mut self, link: LinkId, opened: OpenedLink) {
-        let context = &mut self.context;
         if !link.is_dialed() {
-            return self.links.handle_accepted(context, link, opened);
+            return self.links.handle_accepted(&mut self.context, link, opened);
         }
+        self.handle_answered(link);
+        let context = &mut self.context;
         let Some(purpose) = self.links.owner(link).and_then(LinkOwner::purpose) else {
             // We've given up on the dial in the meantime.
             return context.emit(MembershipOutput::Close(link));

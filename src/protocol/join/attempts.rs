@@ -125,6 +125,11 @@ impl OutgoingJoins {
         self.attempts.get_mut(&link)
     }
 
+    /// Returns the address that we're joining through on `link`.
+    pub(crate) fn addr(&self, link: LinkId) -> Option<SocketAddr> {
+        Some(self.attempts.get(&link)?.target.addr)
+    }
+
     pub(super) fn record_timeout(&mut self, link: LinkId) {
         if let Some(attempt) = self.attempts.get(&link) {
             self.timed_out.push_front(attempt.id);

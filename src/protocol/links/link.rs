@@ -78,6 +78,11 @@ pub enum LinkChange {
     /// Use [`RefusalCode::Unreachable`] if the reason is unknown. Drivers shouldn't report closes
     /// that the state machine itself requested.
     Closed(RefusalCode),
+    /// The peer's host accepted our dial, and the TLS handshake is about to start.
+    ///
+    /// Reporting this is optional, but without it, a peer that is short of CPU looks like a lost
+    /// host and is dialed again.
+    Connected,
     /// The peer's host closed the connection with a FIN, but the peer never sent `Bye`.
     Ended,
     /// The dial or the TLS handshake failed.

@@ -31,6 +31,8 @@ pub(crate) use link::DIAL_BACK_TIMEOUT;
 pub(crate) use link::{ClosedLink, LinkClosure, LinkOwner};
 pub use link::{FrameError, LinkChange, LinkId, LinkInfo, OpenedLink, PeerInfo};
 pub(crate) use table::LIVENESS_PING;
-pub use table::{ConnectError, LinkTable, MESSAGE_LINKS_MAX, RoundTrips, STALL_TIMEOUT, hedge_at};
+pub use table::{
+    ConnectError, HedgeTimer, LinkTable, MESSAGE_LINKS_MAX, RoundTrips, STALL_TIMEOUT,
+};
 #[cfg(test)]
 pub(crate) use table::{LINKS_MAX, QUEUED_BODIES_MAX, UNAUTHENTICATED_MAX};

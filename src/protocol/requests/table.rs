@@ -13,9 +13,7 @@ use tracing::trace;
 
 use super::{ProtocolViolation, RequestEvent};
 use crate::context::MembershipContext;
-use crate::links::{
-    ClosedLink, LIVENESS_PING, LinkClosure, LinkId, LinkOwner, LinkTable, hedge_at,
-};
+use crate::links::{ClosedLink, LIVENESS_PING, LinkClosure, LinkId, LinkOwner, LinkTable};
 use phalanx_common::Timestamp;
 use phalanx_gossip::member::MemberId;
 use phalanx_gossip::wire::frame::{Reply, Request};
@@ -244,8 +242,8 @@ impl Requests {
             );
             now
         });
-        if let Some(dialed_at) = table.dialed_at(&peer) {
-            let slow_at = hedge_at(dialed_at, waits_since);
+        if let Some(timer) = table.hedge_timer(&peer) {
+            let slow_at = timer.hedge_at(waits_since);
             if now < slow_at {
                 entry.hedge_at = Some(slow_at);
                 return;
@@ -258,10 +256,14 @@ impl Requests {
                     entry.report_delay(&mut self.events, "slow dial");
                 }
             }
+            if !table.should_hedge(context, &peer) {
+                return;
+            }
         }
         if table.dial_member(context, &peer) {
             let entry = self.pending.get_mut(&id).expect("the request is pending");
-            entry.hedge_at = Some(hedge_at(now, waits_since));
+            let timer = table.hedge_timer(&peer);
+            entry.hedge_at = timer.map(|timer| timer.hedge_at(waits_since));
         } else {
             self.fail(id, RefusalCode::Unreachable);
         }
@@ -380,8 +382,8 @@ impl Requests {
         code: RefusalCode,
     ) -> bool {
         // `JoinFirst` counts as a failure even if a newer dial has started. On a slow path, every
-        // dial is hedged before its refusal arrives, and we'd otherwise never learn that we need to
-        // rejoin.
+        // dial may be hedged before its refusal arrives, and we'd otherwise never learn that we
+        // need to rejoin.
         if !table.fail_dial(link, peer) && code != RefusalCode::JoinFirst {
             return false;
         }

@@ -317,6 +317,25 @@ fn slow_dial_is_hedged_with_growing_pauses() {
 }
 
 #[test]
+fn answered_dial_is_only_hedged_without_udp() {
+    for (has_udp, expected) in [(true, &[0][..]), (false, &[0, 4_000])] {
+        let mut fixture = Fixture::new(&[]);
+        let mut member = record("b", 3, 1);
+        member.udp = has_udp;
+        add_member(&mut fixture.node, &member);
+        fixture.request("b");
+        let (_, link) = fixture.dials[0];
+        fixture.input(|node| node.handle_answered(link));
+        fixture.advance(3_999);
+        assert_eq!(fixture.take_notices(), []);
+        fixture.advance(8_000);
+        assert_eq!(fixture.take_notices(), [Notice::Delayed]);
+        let times: Vec<_> = fixture.dials.iter().map(|(at, _)| *at).collect();
+        assert_eq!(times, expected);
+    }
+}
+
+#[test]
 fn slow_dial_delays_each_waiting_request() {
     let mut fixture = Fixture::new(&[]);
     let requests = [fixture.request("a"), fixture.request("a")];

@@ -186,6 +186,16 @@ impl Pool {
         });
     }
 
+    /// Records that a dial has completed its TCP or TLS handshake.
+    pub(super) fn handle_dial_answered(&self, link: LinkId) {
+        let now = self.clock.now();
+        self.update(|state| {
+            if let Some(to) = state.dials.get(&link).cloned() {
+                state.peer(&to).handle_dial_answered(now);
+            }
+        });
+    }
+
     /// Records that a dial failed, or that its connection was lost before carrying any data.
     pub(super) fn handle_dial_failed(&self, link: LinkId, code: RefusalCode) {
         let now = self.clock.now();

@@ -24,7 +24,7 @@ use phalanx_common::Timestamp;
 use phalanx_gossip::member::MemberId;
 use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_messages::{DeliveryStatus, MessageError};
-use phalanx_protocol::{ConnectError, LinkId, hedge_at};
+use phalanx_protocol::{ConnectError, HedgeTimer, LinkId};
 
 /// The maximum number of callers waiting for a connection to one member. Any more are refused with
 /// [`RefusalCode::Busy`].
@@ -78,7 +78,7 @@ enum Dial {
         link: LinkId,
         hedges: u8,
         first_at: Timestamp,
-        last_at: Timestamp,
+        timer: HedgeTimer,
     },
     /// The member will be redialed at this time if a connection is still needed.
     Backoff(Timestamp),
@@ -176,7 +176,7 @@ impl Peer {
                     link,
                     hedges: 0,
                     first_at: now,
-                    last_at: now,
+                    timer: HedgeTimer::new(now),
                 };
                 return;
             }
@@ -186,6 +186,12 @@ impl Peer {
             Err(ConnectError::TooMany) => MessageError::refused(RefusalCode::Busy),
         };
         self.fail_dial(now, &error);
+    }
+
+    pub(super) const fn handle_dial_answered(&mut self, now: Timestamp) {
+        if let Dial::InFlight { timer, .. } = &mut self.dial {
+            timer.record_answer(now);
+        }
     }
 
     pub(super) fn handle_dial_failed(&mut self, now: Timestamp, link: LinkId, code: RefusalCode) {
@@ -234,12 +240,9 @@ impl Peer {
         if self.next_dial().is_none_or(|at| now < at) {
             return;
         }
-        if let Dial::InFlight {
-            hedges, last_at, ..
-        } = &mut self.dial
-        {
+        if let Dial::InFlight { hedges, timer, .. } = &mut self.dial {
             *hedges += 1;
-            *last_at = now;
+            timer.record_hedge(now);
             (self.dialer)(self.id.clone());
         } else if !self.waiters.is_empty() || self.is_outdated() {
             self.start_dial();
@@ -260,11 +263,9 @@ impl Peer {
             Dial::InFlight {
                 hedges,
                 first_at,
-                last_at,
+                timer,
                 ..
-            } if hedges < HEDGES_MAX && !self.waiters.is_empty() => {
-                Some(hedge_at(last_at, first_at))
-            }
+            } if hedges < HEDGES_MAX && !self.waiters.is_empty() => Some(timer.hedge_at(first_at)),
             _ => None,
         }
     }

@@ -4,7 +4,12 @@
 //!
 //! TCP backs off during an outage, so once the network recovers, a fresh dial will connect sooner
 //! than an old one. If work is waiting on a slow dial, we therefore start another in parallel (see
-//! [`hedge_at`]). The original keeps running in case the network is merely slow.
+//! [`HedgeTimer`]). The original keeps running in case the network is merely slow.
+//!
+//! Once the host has answered the SYN, a slow handshake usually means that one of the two nodes is
+//! short of CPU, and another handshake would only add to its load. The network could still have
+//! failed just then, though. If messages or probes depend on the connection, the dial is therefore
+//! hedged in the end, but after a much longer wait.
 //!
 //! # Stalled connections
 //!
@@ -52,17 +57,58 @@ const STALL_ROUND_TRIPS: u32 = 3;
 /// Minimum delay before hedging a dial. This is slightly longer than TCP's initial SYN timeout (RFC
 /// 6298), so a single lost packet won't trigger a second dial.
 const HEDGE_DELAY: Duration = Duration::from_millis(1_200);
+/// How long a handshake with a host that has answered may make no progress before we try again.
+/// Requests are guaranteed to work 5 s after an outage, and this leaves a second for the new
+/// attempt.
+const ANSWERED_HEDGE_DELAY: Duration = Duration::from_secs(4);
 /// The request id reserved for liveness pings. Real requests start at 1.
 pub(crate) const LIVENESS_PING: u64 = 0;
 
-/// Returns when to start another dial alongside the one started at `dialed_at`.
-///
-/// The delay grows with how long the work has been waiting, as given by `waits_since`. If a single
-/// request keeps waiting, dials therefore become less frequent. If new work keeps arriving, they
-/// stay frequent.
-#[must_use]
-pub fn hedge_at(dialed_at: Timestamp, waits_since: Timestamp) -> Timestamp {
-    dialed_at + (dialed_at.saturating_since(waits_since) * 2).max(HEDGE_DELAY)
+/// Decides when to start another dial alongside those in progress to one member.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct HedgeTimer {
+    /// When the latest dial started.
+    dialed_at: Timestamp,
+    /// When any of the dials last completed its TCP or TLS handshake.
+    answered_at: Option<Timestamp>,
+}
+
+impl HedgeTimer {
+    /// Starts the timer for a first dial.
+    #[must_use]
+    pub const fn new(now: Timestamp) -> Self {
+        Self {
+            dialed_at: now,
+            answered_at: None,
+        }
+    }
+
+    /// Records that another dial has started.
+    pub const fn record_hedge(&mut self, now: Timestamp) {
+        self.dialed_at = now;
+    }
+
+    /// Records that a dial has completed its TCP or TLS handshake.
+    pub const fn record_answer(&mut self, now: Timestamp) {
+        self.answered_at = Some(now);
+    }
+
+    pub(super) const fn is_answered(&self) -> bool {
+        self.answered_at.is_some()
+    }
+
+    /// Returns when to start the next dial.
+    ///
+    /// The delay grows with how long the work has been waiting, as given by `waits_since`. If a
+    /// single request keeps waiting, dials therefore become less frequent. If new work keeps
+    /// arriving, they stay frequent.
+    #[must_use]
+    pub fn hedge_at(&self, waits_since: Timestamp) -> Timestamp {
+        let waited = self.dialed_at.saturating_since(waits_since);
+        let slow_at = self.dialed_at + (waited * 2).max(HEDGE_DELAY);
+        self.answered_at
+            .map_or(slow_at, |at| slow_at.max(at + ANSWERED_HEDGE_DELAY))
+    }
 }
 
 /// State for a connection that is stalled or has unacked pings.

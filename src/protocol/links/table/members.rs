@@ -6,7 +6,7 @@
 
 use tracing::trace;
 
-use super::LinkTable;
+use super::{HedgeTimer, LinkTable};
 use crate::context::MembershipContext;
 use crate::links::link::LinkLoss;
 use crate::links::{AuthenticatedLink, LinkClosure, LinkId, LinkOwner};
@@ -38,8 +38,7 @@ pub(crate) struct MemberLink {
 #[derive(Debug)]
 pub(super) struct Dial {
     link: LinkId,
-    /// When the dial started or last made progress.
-    dialed_at: Timestamp,
+    timer: HedgeTimer,
     bodies: Vec<Vec<u8>>,
 }
 
@@ -216,14 +215,19 @@ impl LinkTable {
             return false;
         };
         let link = self.dial(context, addr, LinkOwner::MemberDial(id.clone()));
-        let earlier = self.dials.remove(id);
-        trace!(peer = %id, %addr, %link, is_hedge = earlier.is_some(), "dialing a member");
-        let dial = Dial {
-            link,
-            dialed_at: context.now,
-            bodies: earlier.map(|dial| dial.bodies).unwrap_or_default(),
-        };
-        self.dials.insert(id.clone(), dial);
+        let is_hedge = self.dials.contains_key(id);
+        trace!(peer = %id, %addr, %link, is_hedge, "dialing a member");
+        self.dials
+            .entry(id.clone())
+            .and_modify(|dial| {
+                dial.link = link;
+                dial.timer.record_hedge(context.now);
+            })
+            .or_insert_with(|| Dial {
+                link,
+                timer: HedgeTimer::new(context.now),
+                bodies: Vec::new(),
+            });
         true
     }
 
@@ -234,15 +238,30 @@ impl LinkTable {
         }
     }
 
-    /// Returns when the latest dial to a member started or last made progress.
-    pub(crate) fn dialed_at(&self, id: &MemberId) -> Option<Timestamp> {
-        self.dials.get(id).map(|dial| dial.dialed_at)
+    /// Returns the timer for the dials in progress to a member, if there are any.
+    pub(crate) fn hedge_timer(&self, id: &MemberId) -> Option<HedgeTimer> {
+        self.dials.get(id).map(|dial| dial.timer)
     }
 
-    /// Restarts a dial's timer once it has connected, to give the handshake its own time allowance.
-    pub(super) fn record_connected(&mut self, now: Timestamp, link: LinkId) {
-        if let Some(dial) = self.dials.values_mut().find(|dial| dial.link == link) {
-            dial.dialed_at = now;
+    /// Returns whether it's worth hedging a slow dial to a member. If the host has answered and
+    /// probes travel as datagrams, nothing is urgent enough to justify a second handshake.
+    pub(crate) fn should_hedge(&self, context: &MembershipContext, id: &MemberId) -> bool {
+        let (Some(dial), Some(member)) = (self.dials.get(id), context.swim.member(id.as_str()))
+        else {
+            return true;
+        };
+        let has_moved = self
+            .entry(dial.link)
+            .is_none_or(|entry| entry.addr != member.addr());
+        has_moved || !dial.timer.is_answered() || !context.swim.exchanges_datagrams(member)
+    }
+
+    /// Records that a member dial has completed its TCP or TLS handshake.
+    pub(crate) fn record_answer(&mut self, now: Timestamp, link: LinkId) {
+        if let Some(LinkOwner::MemberDial(id)) = self.open.get(&link).map(|entry| &entry.owner)
+            && let Some(dial) = self.dials.get_mut(id)
+        {
+            dial.timer.record_answer(now);
         }
     }
 

@@ -24,7 +24,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 pub(crate) use liveness::LIVENESS_PING;
-pub use liveness::{RoundTrips, STALL_TIMEOUT, hedge_at};
+pub use liveness::{HedgeTimer, RoundTrips, STALL_TIMEOUT};
 pub(crate) use members::MemberLink;
 #[cfg(test)]
 pub(crate) use members::{LINKS_MAX, QUEUED_BODIES_MAX};
@@ -152,7 +152,6 @@ impl LinkTable {
         if entry.owner.timeout(handshake_timeout).is_none() {
             self.deadlines.set(link, context.deadline());
         }
-        self.record_connected(context.now, link);
     }
 
     /// Registers an incoming connection and waits for the peer's hello.
