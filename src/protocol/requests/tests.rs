@@ -13,11 +13,12 @@ use crate::links::{
 };
 use crate::tests::Part;
 use crate::tests::{NOW, add_member, node, record};
-use crate::{Membership, MembershipOutput};
+use crate::{LinkSecurity, Membership, MembershipOutput, OpenedLink};
 use phalanx_common::Timestamp;
 use phalanx_gossip::member::{Generation, MemberId};
 use phalanx_gossip::swim::DisconnectKind;
 use phalanx_gossip::wire::frame::Request;
+use phalanx_gossip::wire::hello::ConnectionSide;
 use phalanx_test_support::seeds;
 
 const GENERATION: Generation = Generation::new(1);
@@ -495,6 +496,25 @@ fn stall_timeout_follows_shorter_round_trip() {
     );
     round_trips.record(Duration::from_secs(2));
     assert_eq!(round_trips.stall_timeout(), Duration::from_secs(6));
+}
+
+#[test]
+fn slow_handshake_raises_stall_timeout() {
+    let mut fixture = Fixture::new(&[]);
+    let opened = OpenedLink {
+        side: ConnectionSide::Listener,
+        peer: ([10, 0, 0, 2], 1).into(),
+        channel: LinkSecurity::Plain,
+        correlation: None,
+    };
+    fixture.input(|node| node.handle_opened(LINKS[0], opened));
+    fixture.advance(2_000);
+    fixture.open(LINKS[0]);
+    fixture.request("a");
+    fixture.advance(5_999);
+    assert_eq!(fixture.dials, []);
+    fixture.advance(1);
+    assert_eq!(fixture.take_notices(), [Notice::Delayed]);
 }
 
 #[test]

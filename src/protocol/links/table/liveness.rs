@@ -32,8 +32,9 @@
 //! stalled until they ack a ping. Otherwise, a fetch would have to time out on each of its peers in
 //! turn.
 //!
-//! The stall timeout scales with the member's recent round-trip times. Otherwise, every ping to an
-//! overloaded member would trigger a new handshake and add to its load.
+//! The stall timeout scales with the member's recent round-trip times, of which the handshake is
+//! the first. Otherwise, every ping to an overloaded member would trigger a new handshake and add
+//! to its load.
 
 use std::time::Duration;
 
@@ -207,6 +208,17 @@ impl LinkTable {
         check.unacked_pings = check.unacked_pings.saturating_add(1);
         let request = Request::Ping;
         context.send(link, Frame::Request { id, request });
+    }
+
+    /// Counts a handshake as a round trip, since a new connection has no other measure of how
+    /// quickly the member answers.
+    pub(super) fn record_handshake(&mut self, peer: &MemberId, duration: Duration) {
+        let first = RoundTrips {
+            previous: duration,
+            last: duration,
+        };
+        let round_trips = self.round_trips.entry(peer.clone()).or_insert(first);
+        round_trips.record(duration);
     }
 
     /// Like [`Self::record_received`], but for an ack, which also settles one outstanding ping.

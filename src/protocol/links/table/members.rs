@@ -14,6 +14,7 @@ use phalanx_common::Timestamp;
 use phalanx_gossip::member::{Generation, MemberId};
 use phalanx_gossip::swim::DisconnectKind;
 use phalanx_gossip::wire::frame::Frame;
+use phalanx_gossip::wire::hello::LinkPurpose;
 
 /// Maximum number of member connections. Beyond this, the least recently used one is closed.
 pub(crate) const LINKS_MAX: usize = 128;
@@ -87,6 +88,12 @@ impl LinkTable {
             last_used: now,
             received_at: now,
         };
+        // A join takes many round trips, so its duration says little about any one of them.
+        if link.purpose() == LinkPurpose::Member
+            && let Some(opened_at) = self.entry(link.id()).and_then(|entry| entry.opened_at)
+        {
+            self.record_handshake(&peer.id, now.saturating_since(opened_at));
+        }
         self.promote(link, LinkOwner::Member(open));
         self.forget(&peer.id);
     }

@@ -91,6 +91,8 @@ struct LinkEntry {
     addr: SocketAddr,
     /// `None` while still dialing.
     handshake: Option<Box<LinkHandshake>>,
+    /// When the handshake began.
+    opened_at: Option<Timestamp>,
     owner: LinkOwner,
 }
 
@@ -122,7 +124,7 @@ impl LinkTable {
             .timeout(handshake_timeout)
             .unwrap_or(2 * handshake_timeout);
         self.deadlines.set(link, context.now + timeout);
-        self.open.insert(link, LinkEntry::new(addr, None, owner));
+        self.open.insert(link, LinkEntry::new(addr, owner));
         context.emit(MembershipOutput::Open {
             link,
             addr,
@@ -147,7 +149,7 @@ impl LinkTable {
             LinkOwner::MemberDial(_) | LinkOwner::MessageDial(_) => opened,
             _ => opened.without_our_leaf(),
         };
-        entry.handshake = Some(Box::new(LinkHandshake::new(link, opened)));
+        entry.start_handshake(context.now, link, opened);
         let handshake_timeout = context.options.handshake_timeout;
         if entry.owner.timeout(handshake_timeout).is_none() {
             self.deadlines.set(link, context.deadline());
@@ -162,8 +164,8 @@ impl LinkTable {
         opened: OpenedLink,
     ) {
         let is_full = self.strangers.len() >= UNAUTHENTICATED_MAX;
-        let handshake = Box::new(LinkHandshake::new(link, opened));
-        let entry = LinkEntry::new(opened.peer, Some(handshake), LinkOwner::Accepted);
+        let mut entry = LinkEntry::new(opened.peer, LinkOwner::Accepted);
+        entry.start_handshake(context.now, link, opened);
         self.strangers.insert(link, entry);
         if is_full {
             return self.close(context, link, LinkClosure::busy(BUSY_RETRY_DELAY));
@@ -449,16 +451,18 @@ impl LinkTable {
 }
 
 impl LinkEntry {
-    const fn new(
-        addr: SocketAddr,
-        handshake: Option<Box<LinkHandshake>>,
-        owner: LinkOwner,
-    ) -> Self {
+    const fn new(addr: SocketAddr, owner: LinkOwner) -> Self {
         Self {
             addr,
-            handshake,
+            handshake: None,
+            opened_at: None,
             owner,
         }
+    }
+
+    fn start_handshake(&mut self, now: Timestamp, link: LinkId, opened: OpenedLink) {
+        self.handshake = Some(Box::new(LinkHandshake::new(link, opened)));
+        self.opened_at = Some(now);
     }
 
     fn correlation(&self) -> Option<CorrelationId> {

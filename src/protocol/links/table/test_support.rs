@@ -32,7 +32,9 @@ impl LinkTable {
             purpose: LinkPurpose::Member,
             origin: None,
         });
-        let entry = LinkEntry::new(opened.peer, Some(handshake), LinkOwner::Accepted);
+        let entry = self.remove(link);
+        let mut entry = entry.unwrap_or(LinkEntry::new(opened.peer, LinkOwner::Accepted));
+        entry.handshake = Some(handshake);
         self.open.insert(link, entry);
         authenticated
     }
