@@ -4,11 +4,15 @@
 //! contact point afresh and tries each address. Once every address has a result, the round's
 //! [`BootstrapResult`] determines whether the node is ready, keeps trying or gives up.
 //!
+//! The first contact point to accept us may be a newcomer too, so the round goes on until it comes
+//! across a member that we already know. It only dials one address at a time by then, since each
+//! join brings in more members and may make the next one unnecessary.
+//!
 //! Dialing a host that no longer exists hangs until the handshake times out, which mustn't hold up
 //! the other addresses. Whenever a dial stays silent for a second, the node may therefore start two
-//! more dials. A dial that the host has accepted makes no such room, however slow its handshake is,
-//! since the cause is usually a shortage of CPU. While a round is waiting on overdue dials or a slow
-//! lookup, it also retries addresses that were busy or failed immediately.
+//! more dials. A dial that the host has accepted never raises the limit, however slow its handshake
+//! is, since the cause is usually a shortage of CPU. While a round is waiting on overdue dials or a
+//! slow lookup, it also retries addresses that were busy or failed immediately.
 //!
 //! Since DNS caches can serve stale addresses for a while, host names are also re-resolved at a
 //! fixed interval, and any new address immediately starts a new round.
@@ -34,7 +38,7 @@ const REFRESH_INTERVAL: Duration = Duration::from_secs(2);
 /// Maximum number of addresses to remember. Beyond this, new addresses wait for the next regular
 /// round.
 const SEEN_MAX: usize = 1_024;
-/// Maximum number of concurrent dials as long as none has gone silent.
+/// Maximum number of concurrent dials until one succeeds or goes silent.
 const DIALS_MAX: usize = 3;
 /// Maximum number of concurrent dials, including silent ones.
 const ALL_DIALS_MAX: usize = 64;
@@ -276,7 +280,8 @@ impl ClusterBootstrap {
                 Waiting | Ended(..) => {}
             }
         }
-        let limit = (DIALS_MAX + 2 * silent).min(ALL_DIALS_MAX);
+        let slots = if self.has_joined() { 1 } else { DIALS_MAX };
+        let limit = (slots + 2 * silent).min(ALL_DIALS_MAX);
         let mut waiting: Vec<_> = self.waiting().collect();
         let mut dial = Vec::new();
         while busy + dial.len() < limit && !waiting.is_empty() {
@@ -351,9 +356,7 @@ impl ClusterBootstrap {
         now: Timestamp,
         rng: &mut Pcg64,
     ) -> Option<BootstrapResult> {
-        let joined = self
-            .outcomes()
-            .any(|(_, outcome)| *outcome == ContactOutcome::Done);
+        let joined = self.has_joined();
         let is_finished = self.addrs.values().all(|state| match state {
             ContactAttemptState::Waiting => joined,
             ContactAttemptState::Ended(..) => true,
@@ -434,6 +437,11 @@ impl ClusterBootstrap {
             ContactAttemptState::Dialing(..) => self.overdue().next().is_none(),
             _ => false,
         })
+    }
+
+    fn has_joined(&self) -> bool {
+        self.outcomes()
+            .any(|(_, outcome)| *outcome == ContactOutcome::Done)
     }
 
     /// Returns whether the round is waiting for a lookup or an overdue dial.
@@ -800,6 +808,19 @@ mod tests {
     }
 
     #[test]
+    fn bootstrap_dials_one_address_at_a_time_after_joining() {
+        let BootstrapFixture {
+            mut contacts,
+            mut rng,
+        } = BootstrapFixture::start(&[&[2, 3, 4, 5, 6, 7]]);
+        let dialed = contacts.next_dials(NOW, &mut rng);
+        for (addr, expected) in dialed.into_iter().zip([0, 0, 1]) {
+            contacts.record_outcome(NOW, addr, ContactOutcome::Done);
+            assert_eq!(contacts.next_dials(NOW, &mut rng).len(), expected);
+        }
+    }
+
+    #[test]
     fn only_silent_dials_make_room() {
         let ports: Vec<_> = (2..200).collect();
         type Response = fn(&mut ClusterBootstrap, SocketAddr);
@@ -828,7 +849,7 @@ mod tests {
         let BootstrapFixture {
             mut contacts,
             mut rng,
-        } = BootstrapFixture::start(&[&[2, 3, 4, 5]]);
+        } = BootstrapFixture::start(&[&[2, 3, 4, 5, 6]]);
         let [first, second, down] = contacts.next_dials(NOW, &mut rng)[..] else {
             panic!("three addresses should be dialed");
         };
@@ -836,11 +857,11 @@ mod tests {
         contacts.record_answer(second);
         contacts.record_outcome(NOW, down, ContactOutcome::Unreachable);
         let [running] = contacts.next_dials(NOW, &mut rng)[..] else {
-            panic!("the last address should be dialed");
+            panic!("another address should be dialed");
         };
         contacts.record_outcome(NOW, running, ContactOutcome::Done);
         assert!(contacts.expects_answer());
-        contacts.next_dials(NOW + SILENCE_TIMEOUT, &mut rng);
+        assert_eq!(contacts.next_dials(NOW + SILENCE_TIMEOUT, &mut rng), []);
         assert!(!contacts.expects_answer());
     }
 

@@ -76,6 +76,8 @@ pub struct Discovery {
     healer: PartitionHealer,
     /// Live members whose address is now answered by a node from another cluster.
     reused_addresses: BTreeMap<SocketAddr, MemberId>,
+    /// Where and when we last began to rejoin through a member that didn't recognise us.
+    last_rejoin: Option<(SocketAddr, Timestamp)>,
     readiness: Readiness,
     /// When to become ready even though some identities or metadata still haven't arrived.
     fetch_deadline: Option<Timestamp>,
@@ -99,6 +101,7 @@ impl Discovery {
             tls_mode_split: TlsMismatchTracker::default(),
             healer: PartitionHealer::new(now),
             reused_addresses: BTreeMap::new(),
+            last_rejoin: None,
             readiness: Readiness::Searching,
             fetch_deadline: None,
             awaits_contact: options.ready_members > 1,

@@ -13,13 +13,17 @@ use super::partition_healing::{BACKOFF_MAX, TLS_MISMATCH_BACKOFF_MAX};
 use super::{Discovery, DiscoveryStep};
 use crate::context::MembershipContext;
 use crate::identities::IdentityVerifier;
-use crate::join::{ClusterMatch, JoinOutcome, JoinReason, JoinTarget, LostMember};
+use crate::join::{ClusterMatch, JoinOutcome, JoinReason, JoinTarget, LostMember, OutgoingJoins};
 use crate::local_member::LocalNode;
 use crate::output::{Event, MembershipOutput};
 use crate::refusals;
 use phalanx_gossip::member::{ClusterOrigin, MemberId, MemberRecord};
 use phalanx_gossip::refusal::Refusal;
 use phalanx_gossip::wire::refusal::RefusalCode;
+
+/// How long one rejoin may hold up the next, in case its connection was lost. Requests are
+/// guaranteed to work 5 s after an outage.
+const REJOIN_WAIT_MAX: Duration = Duration::from_secs(4);
 
 // Redialing lost members.
 impl Discovery {
@@ -56,15 +60,25 @@ impl Discovery {
 
     /// Returns the steps to rejoin through a member that doesn't recognise us. It may have
     /// restarted or been partitioned from us, or another node may have taken its address.
+    ///
+    /// One rejoin is often enough for every member to hear about us, so they run one at a time. Any
+    /// member that it doesn't reach will refuse our next dial too.
     pub(crate) fn rejoin(
-        &self,
+        &mut self,
         context: &MembershipContext,
         identities: &IdentityVerifier,
+        joins: &OutgoingJoins,
         id: &MemberId,
         addr: SocketAddr,
     ) -> Vec<DiscoveryStep> {
+        let is_rejoining = self.last_rejoin.is_some_and(|(through, at)| {
+            joins.is_attempting(through) && context.now < at + REJOIN_WAIT_MAX
+        });
         match context.swim.member(id.as_str()) {
-            Some(member) if !self.reused_addresses.contains_key(&addr) => {
+            Some(member) if !is_rejoining && !self.reused_addresses.contains_key(&addr) => {
+                if !joins.is_attempting(addr) {
+                    self.last_rejoin = Some((addr, context.now));
+                }
                 self.find_lost_member(addr, lost_member(context, identities, member.record()))
             }
             _ => Vec::new(),

@@ -347,9 +347,13 @@ impl Membership {
             // We gave up on the dial ourselves, so the code says nothing about the member.
             _ if matches!(closed.end, LinkClosure::Cancel(_)) => {}
             RefusalCode::JoinFirst if self.local.is_running() => {
-                let steps = self
-                    .discovery
-                    .rejoin(&self.context, &self.identities, id, closed.addr);
+                let steps = self.discovery.rejoin(
+                    &self.context,
+                    &self.identities,
+                    &self.outgoing,
+                    id,
+                    closed.addr,
+                );
                 self.dispatch_discovery(steps);
             }
             code if refuses_certificate(code) => {

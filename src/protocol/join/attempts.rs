@@ -213,7 +213,7 @@ impl OutgoingJoins {
         std::mem::take(&mut self.deferred)
     }
 
-    pub(super) fn is_attempting(&self, addr: SocketAddr) -> bool {
+    pub(crate) fn is_attempting(&self, addr: SocketAddr) -> bool {
         self.attempts
             .values()
             .any(|attempt| attempt.target.addr == addr)

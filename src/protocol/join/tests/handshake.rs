@@ -81,6 +81,19 @@ fn non_member_connection_must_join_first() {
 }
 
 #[test]
+fn join_first_starts_no_second_join() {
+    let mut world = AdmissionNetwork::plain(3);
+    world.withhold_view();
+    for member in [1, 2] {
+        world.introduce(0, member);
+        world.dial_member(0, member);
+    }
+    assert_eq!(world.refusals_of(0), [(RefusalCode::JoinFirst, None); 2]);
+    let dial_backs = [1, 2].map(|member| world.nodes[member].dial_backs);
+    assert_eq!(dial_backs, [1, 0]);
+}
+
+#[test]
 fn dialer_refuses_wrong_member_at_address() {
     for mut world in AdmissionNetwork::both(3) {
         world.add_member(2, 0);
