@@ -74,6 +74,7 @@ impl ContactSide<'_> {
                     link: link.clone(),
                     record: self.check_record(link.peer(), &record)?,
                     encoded: record,
+                    requested_at: self.context.now,
                 })?;
             }
             Frame::Request { id, request } => self.answer_joiner(link.id(), id, request)?,

@@ -39,6 +39,7 @@ pub(super) struct Joiner {
     pub(super) record: MemberRecord,
     /// The record exactly as it was received.
     pub(super) encoded: Vec<u8>,
+    pub(super) requested_at: Timestamp,
 }
 
 impl Joiner {
@@ -209,8 +210,13 @@ impl IncomingJoins {
 
     /// Returns the retry delay for the next postponed joiner, staggered so that they don't all come
     /// back together.
+    ///
+    /// Every retry costs us a handshake, so the delay is at least as long as the oldest pending
+    /// join has taken. The slower we are, the less often joiners then come back.
     pub(super) fn reserve_retry_delay(&mut self, now: Timestamp) -> Duration {
-        let earliest = now + RETRY_DELAY_MIN;
+        let requests = self.pending.values().map(|(joiner, _)| joiner.requested_at);
+        let longest_wait = now.saturating_since(requests.min().unwrap_or(now));
+        let earliest = now + longest_wait.max(RETRY_DELAY_MIN);
         self.last_retry_at = (self.last_retry_at + RETRY_DELAY_STEP)
             .max(earliest)
             .min(now + RETRY_DELAY_MAX);

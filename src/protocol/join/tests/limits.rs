@@ -51,6 +51,23 @@ fn joins_above_limit_get_retry_delay() {
 }
 
 #[test]
+fn retry_delay_grows_while_pending_joins_are_slow() {
+    let last = PENDING_JOINS_MAX + 1;
+    let mut world = AdmissionNetwork::plain(last + 1);
+    world.withhold_view();
+    (1..last).for_each(|joiner| world.start_join(joiner, 0));
+    world.run();
+    let waited = Duration::from_secs(3);
+    world.advance(waited);
+    world.join(last, 0);
+    let outcomes = world.outcomes(last);
+    assert!(
+        matches!(outcomes[..], [JoinOutcome::Busy { after, .. }] if after == waited),
+        "{outcomes:?}"
+    );
+}
+
+#[test]
 fn per_ip_join_limit_applies_only_under_load() {
     let half = PENDING_JOINS_MAX / 2;
     let hosts = [1..half + 2, half + 2..half + 2 + PENDING_PER_SOURCE_MAX + 1];

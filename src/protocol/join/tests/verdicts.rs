@@ -10,6 +10,7 @@ fn authorize(node: &Membership, peer: &PeerInfo, record: &MemberRecord) -> JoinV
     authorize_joiner(
         &node.certificates(),
         &Joiner {
+            requested_at: NOW,
             join: JoinId([0; 16]),
             link: LinkTable::default().assume_authenticated(link, &peer.id, peer.generation),
             record: record.clone(),
