@@ -253,6 +253,9 @@ impl PendingRecords {
 // Fetching identities.
 impl PendingRecords {
     /// Requests missing identities, keeping at most one request in flight per member.
+    ///
+    /// While a cluster forms, unknown records arrive from many members at once. Only one of them is
+    /// dialed at a time, so the identities that pile up during a slow handshake share the next one.
     pub(super) fn send_requests(
         &mut self,
         context: &mut MembershipContext,
@@ -284,7 +287,12 @@ impl PendingRecords {
                 via.is_none() && (!context.is_live(&peer) || requests.is_delayed(OWNER, &peer));
             let is_free = match via {
                 Some(link) => !requests.has_on(OWNER, link),
-                None => requests.has_slot(OWNER, &peer, FETCHES_MAX),
+                None => {
+                    let is_urgent = self.records.get(&peer).is_some_and(|it| it.has_priority);
+                    let may_connect =
+                        is_urgent || links.is_connected(&peer) || !requests.is_dialing(OWNER);
+                    may_connect && requests.has_slot(OWNER, &peer, FETCHES_MAX)
+                }
             };
             if is_useless {
                 let digests = self.idle.get(&source).copied().collect();
@@ -558,6 +566,24 @@ mod tests {
             records.send_requests(&mut node.context, &mut requests, &mut links);
             assert!(requests.uses(link), "{sender} should be asked");
         }
+    }
+
+    #[test]
+    fn unconnected_senders_share_one_dial() {
+        let mut node = node(None);
+        let (mut requests, mut links) = (Requests::default(), LinkTable::default());
+        let mut records = PendingRecords::default();
+        for n in 1..=4 {
+            let sender = record(&format!("sender-{n}"), 10 + n, 1);
+            add_member(&mut node, &sender);
+            let entry = SyncPageEntry {
+                record: encode_record(&record(&n.to_string(), 2, 5), &[]),
+                accusation: None,
+            };
+            records.insert(NOW, IdentityDigest([n; 16]), sender.id, None, entry);
+            records.send_requests(&mut node.context, &mut requests, &mut links);
+        }
+        assert_eq!(links.ids().len(), 1);
     }
 
     /// A member can invent any number of senders, so stack use mustn't depend on their number.

@@ -124,6 +124,12 @@ impl Requests {
         active.count() < max && self.peers(owner).all(|asked| asked != peer)
     }
 
+    /// Returns whether `owner` has a request that is waiting for a dial and isn't delayed.
+    pub(crate) fn is_dialing(&self, owner: RequestOwner) -> bool {
+        self.of(owner)
+            .any(|entry| entry.waits_since.is_some() && !entry.is_delayed)
+    }
+
     /// Returns whether `owner` is waiting for a reply on `link`.
     pub(crate) fn has_on(&self, owner: RequestOwner, link: LinkId) -> bool {
         self.of(owner).any(|entry| entry.links.contains(&link))
