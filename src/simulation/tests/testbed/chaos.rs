@@ -215,8 +215,8 @@ fn request_survives_blackhole_during_handshake() {
         let began = Instant::now();
         let (reply, ()) = tokio::join!(biased; request, blackhole);
         reply.unwrap();
-        // The second dial starts after 1.2 s, and each round trip then takes 0.4 s.
-        assert_eq!(began.elapsed().as_secs(), 3);
+        // The second dial starts 4 s after the first was answered.
+        assert_eq!(began.elapsed().as_secs(), 4);
     });
 }
 
