@@ -2,6 +2,7 @@
 
 use std::collections::VecDeque;
 use std::net::SocketAddr;
+use std::time::Duration;
 
 use rand::seq::IteratorRandom;
 use rand_pcg::Pcg64;
@@ -64,6 +65,19 @@ impl MembershipContext {
     /// Returns when to give up on an operation if it makes no further progress.
     pub(super) fn deadline(&self) -> Timestamp {
         self.now + self.options.handshake_timeout
+    }
+
+    /// Returns the least time to allow for an exchange with a member over a connection.
+    ///
+    /// If probes depend on the connection too, an outage makes their acks late just as overload
+    /// does. A lost connection must then be replaced quickly, so there is no floor.
+    pub(super) fn timeout_floor(&self, id: &MemberId) -> Duration {
+        match self.swim.member(id.as_str()) {
+            Some(member) if self.swim.exchanges_datagrams(member) => {
+                self.swim.prober().timeout_floor(&self.options.params)
+            }
+            _ => Duration::ZERO,
+        }
     }
 
     /// Picks up to `count` distinct live members at random.

@@ -27,11 +27,17 @@ const REJOIN_WAIT_MAX: Duration = Duration::from_secs(4);
 
 // Redialing lost members.
 impl Discovery {
-    /// Returns the partition healing attempts that are due.
-    pub(crate) fn heal(&mut self, context: &mut MembershipContext) -> Vec<DiscoveryStep> {
+    /// Returns the partition healing attempts that are due. A slow node skips the periodic attempt
+    /// while another join is under way, so that its joins don't pile up.
+    pub(crate) fn heal(
+        &mut self,
+        context: &mut MembershipContext,
+        joins: &OutgoingJoins,
+    ) -> Vec<DiscoveryStep> {
         let now = context.now;
         let mut lost = self.healer.choose_early(now);
-        if self.healer.is_due(now, &mut context.rng) {
+        let is_busy = context.swim.prober().is_slow() && joins.is_under_way();
+        if self.healer.is_due(now, &mut context.rng) && !is_busy {
             lost.extend(self.healer.choose_dead(now));
         } else if lost.is_empty() {
             return Vec::new();

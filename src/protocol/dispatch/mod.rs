@@ -252,7 +252,8 @@ impl Membership {
             SwimAction::StartSync { with, reason } => {
                 let requests = &self.requests;
                 let may_start = reason == SyncReason::Scheduled
-                    || requests.has_slot(RequestOwner::Sync, &with, SYNCS_MAX);
+                    || requests.has_slot(RequestOwner::Sync, &with, SYNCS_MAX)
+                        && !self.links.should_defer_dial(context, &with);
                 if !(may_start && self.start_sync(&with)) {
                     self.context.swim.handle_sync_failed(&with);
                 }

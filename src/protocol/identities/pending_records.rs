@@ -289,9 +289,9 @@ impl PendingRecords {
                 Some(link) => !requests.has_on(OWNER, link),
                 None => {
                     let is_urgent = self.records.get(&peer).is_some_and(|it| it.has_priority);
-                    let may_connect =
-                        is_urgent || links.is_connected(&peer) || !requests.is_dialing(OWNER);
-                    may_connect && requests.has_slot(OWNER, &peer, FETCHES_MAX)
+                    let must_wait = requests.is_dialing(OWNER) && !links.is_connected(&peer)
+                        || links.should_defer_dial(context, &peer);
+                    (is_urgent || !must_wait) && requests.has_slot(OWNER, &peer, FETCHES_MAX)
                 }
             };
             if is_useless {

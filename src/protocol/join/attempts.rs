@@ -141,6 +141,12 @@ impl OutgoingJoins {
         self.timed_out.contains(&id)
     }
 
+    /// Returns whether we're joining through a node that has authenticated.
+    pub(crate) fn is_under_way(&self) -> bool {
+        let mut attempts = self.attempts.values();
+        attempts.any(|attempt| !matches!(attempt.stage, AttemptStage::Dialing))
+    }
+
     /// Returns whether any contact point has accepted a join that we haven't finished yet.
     pub(crate) fn is_receiving_view(&self) -> bool {
         self.transfers().next().is_some()

@@ -249,7 +249,8 @@ impl Requests {
             now
         });
         if let Some(timer) = table.hedge_timer(&peer) {
-            let slow_at = timer.hedge_at(waits_since);
+            let floor = context.timeout_floor(&peer);
+            let slow_at = timer.hedge_at(waits_since).max(waits_since + floor);
             if now < slow_at {
                 entry.hedge_at = Some(slow_at);
                 return;
@@ -262,7 +263,8 @@ impl Requests {
                     entry.report_delay(&mut self.events, "slow dial");
                 }
             }
-            if !table.should_hedge(context, &peer) {
+            // Our acks are late too, so the handshake is almost certainly held up by overload.
+            if timer.is_answered() && !floor.is_zero() {
                 return;
             }
         }

@@ -15,10 +15,12 @@ use crate::tests::Part;
 use crate::tests::{NOW, add_member, node, record};
 use crate::{LinkSecurity, Membership, MembershipOutput, OpenedLink};
 use phalanx_common::Timestamp;
+use phalanx_gossip::fault_injection::AcceptAll;
 use phalanx_gossip::member::{Generation, MemberId};
-use phalanx_gossip::swim::DisconnectKind;
+use phalanx_gossip::swim::{Channel, DisconnectKind, SwimAction};
 use phalanx_gossip::wire::frame::Request;
 use phalanx_gossip::wire::hello::ConnectionSide;
+use phalanx_gossip::wire::message::{GossipBody, GossipMessage, encode_message};
 use phalanx_test_support::seeds;
 
 const GENERATION: Generation = Generation::new(1);
@@ -203,6 +205,52 @@ impl Fixture {
         self.node.context.now = end;
     }
 
+    /// Adds members `b` and `c`, and acks every probe after 900 ms until the node considers itself
+    /// slow. Its timeouts are then at least 3.6 s.
+    fn make_slow(&mut self) {
+        add_member(&mut self.node, &record("b", 3, 1));
+        add_member(&mut self.node, &record("c", 4, 1));
+        let context = &mut self.node.context;
+        while !context.swim.prober().is_slow() {
+            let (at, _) = context.swim.next_timeout().unwrap();
+            context.now = context.now.max(at);
+            context.swim.handle_timeout(context.now);
+            let actions: Vec<_> = std::iter::from_fn(|| context.swim.poll()).collect();
+            for action in actions {
+                if let SwimAction::Send { to, body } = action
+                    && let GossipMessage::Ping { probe, .. } =
+                        GossipBody::decode(&body).unwrap().message
+                {
+                    let generation = context.swim.local().generation();
+                    let mut ack = Vec::new();
+                    encode_message(
+                        &GossipMessage::Ack {
+                            probe,
+                            generation,
+                            view: 0,
+                        },
+                        &mut ack,
+                    );
+                    let ack = GossipBody::decode(&ack).unwrap();
+                    context.now = context.now + Duration::from_millis(900);
+                    let (now, from) = (context.now, to.as_str());
+                    context
+                        .swim
+                        .handle_body(
+                            now,
+                            from,
+                            GENERATION,
+                            Channel::Datagram,
+                            &ack,
+                            &mut AcceptAll,
+                        )
+                        .unwrap();
+                }
+            }
+        }
+        context.outbox.clear();
+    }
+
     fn take_sent(&mut self) -> Vec<(LinkId, &'static str)> {
         self.sent
             .drain(..)
@@ -318,21 +366,20 @@ fn slow_dial_is_hedged_with_growing_pauses() {
 }
 
 #[test]
-fn answered_dial_is_only_hedged_without_udp() {
-    for (has_udp, expected) in [(true, &[0][..]), (false, &[0, 4_000])] {
+fn answered_dial_is_hedged_late_or_never_by_slow_node() {
+    for (is_slow, dials) in [(false, 2), (true, 1)] {
         let mut fixture = Fixture::new(&[]);
-        let mut member = record("b", 3, 1);
-        member.udp = has_udp;
-        add_member(&mut fixture.node, &member);
-        fixture.request("b");
+        if is_slow {
+            fixture.make_slow();
+        }
+        fixture.request("a");
         let (_, link) = fixture.dials[0];
         fixture.input(|node| node.handle_answered(link));
         fixture.advance(3_999);
-        assert_eq!(fixture.take_notices(), []);
-        fixture.advance(8_000);
+        assert_eq!((fixture.take_notices(), fixture.dials.len()), (vec![], 1));
+        fixture.advance(5_000);
         assert_eq!(fixture.take_notices(), [Notice::Delayed]);
-        let times: Vec<_> = fixture.dials.iter().map(|(at, _)| *at).collect();
-        assert_eq!(times, expected);
+        assert_eq!(fixture.dials.len(), dials);
     }
 }
 
@@ -515,6 +562,35 @@ fn slow_handshake_raises_stall_timeout() {
     assert_eq!(fixture.dials, []);
     fixture.advance(1);
     assert_eq!(fixture.take_notices(), [Notice::Delayed]);
+}
+
+#[test]
+fn slow_node_waits_longer_for_connections_and_dials() {
+    let mut fixture = Fixture::new(&LINKS[..1]);
+    fixture.make_slow();
+    fixture.request("a");
+    fixture.request("b");
+    fixture.advance(3_599);
+    assert_eq!((fixture.take_notices(), fixture.dials.len()), (vec![], 1));
+    fixture.advance(1);
+    assert_eq!(fixture.take_notices(), [Notice::Delayed; 2]);
+}
+
+#[test]
+fn slow_node_defers_idle_connection_until_other_dial_is_stuck() {
+    let mut fixture = Fixture::new(&[]);
+    fixture.make_slow();
+    let monitor = |fixture: &mut Fixture, member| {
+        fixture.input(|node| node.links.ensure_monitored(&mut node.context, &id(member)));
+        fixture.dials.len()
+    };
+    assert_eq!(monitor(&mut fixture, "a"), 1);
+    let (_, link) = fixture.dials[0];
+    fixture.input(|node| node.handle_answered(link));
+    fixture.advance(3_999);
+    assert_eq!(monitor(&mut fixture, "b"), 1);
+    fixture.advance(1);
+    assert_eq!(monitor(&mut fixture, "b"), 2);
 }
 
 #[test]

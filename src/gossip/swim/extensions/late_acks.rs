@@ -13,17 +13,18 @@
 //! Asking relays and falling back to TCP costs ten times as many messages as a direct ping, and
 //! often a TLS handshake. If acks are late because nodes are short of CPU, that would only make
 //! them later still. A node therefore waits for each ack about twice as long as recent acks took
-//! (see [`LateAcks::patience`]), up to half the probe interval. The probe still ends on time, so
-//! the wait doesn't delay a suspicion.
+//! (see [`LateAcks::patience`]), up to half the probe interval. Unless the node is slow itself, the
+//! probe still ends on time. A slow node stretches its probes to four round trips, since it would
+//! otherwise accuse members whose acks are merely queued.
 //!
 //! Tested by `late_acks_from_several_members_worsen_local_health` and
 //! `late_acks_stop_triggering_indirect_probes`.
 
 use std::time::Duration;
 
+use crate::swim::SwimConfig;
 use crate::swim::probe::awareness::HealthEvent;
-use crate::swim::probe::in_flight::Probe;
-use crate::swim::probe::prober::ProbeHandler;
+use crate::swim::probe::prober::{ProbeHandler, Prober};
 use crate::swim::state::index::MemberIndex;
 use phalanx_common::Timestamp;
 
@@ -58,6 +59,38 @@ impl LateAcks {
     }
 }
 
+impl Prober {
+    /// Returns whether this node seems to be overloaded, or far from the other members. That is the
+    /// case once two members have acked late, until an ack arrives on time.
+    #[must_use]
+    pub const fn is_slow(&self) -> bool {
+        self.late_acks.is_slow()
+    }
+
+    /// Returns the least time to allow for any exchange with a member. If the node [is
+    /// slow](Self::is_slow), this is four recent round trips, up to `failure_timeout`. Otherwise,
+    /// it is zero.
+    #[must_use]
+    pub fn timeout_floor(&self, config: &SwimConfig) -> Duration {
+        if self.is_slow() {
+            (self.late_acks.patience() * 2).min(config.failure_timeout)
+        } else {
+            Duration::ZERO
+        }
+    }
+
+    /// Returns the time between gossip ticks. A slow node gossips once per round trip, so that its
+    /// updates share datagrams, but at least once per probe interval.
+    pub(crate) fn gossip_interval(&self, config: &SwimConfig) -> Duration {
+        let round_trip = self.late_acks.peak.min(config.effective_probe_interval());
+        if self.is_slow() {
+            config.gossip_interval.max(round_trip)
+        } else {
+            config.gossip_interval
+        }
+    }
+}
+
 impl ProbeHandler<'_> {
     /// Records how long a probe's direct ping took to be acked, even if the probe has ended.
     pub(crate) fn record_round_trip(&mut self, round_trip: Duration) {
@@ -72,12 +105,15 @@ impl ProbeHandler<'_> {
         }
     }
 
-    pub(crate) fn record_ack_timing(&mut self, probe: &Probe) {
+    pub(crate) fn record_timely_ack(&mut self) {
+        self.prober.late_acks.members.clear();
+    }
+
+    /// Records an ack that missed the probe timeout, or even the end of its probe.
+    pub(crate) fn record_late_ack(&mut self, from: MemberIndex) {
         let late = &mut self.prober.late_acks;
-        if !probe.is_late(self.now) {
-            late.members.clear();
-        } else if !late.is_slow() && !late.members.contains(&probe.target) {
-            late.members.push(probe.target);
+        if !late.is_slow() && !late.members.contains(&from) {
+            late.members.push(from);
         }
         if late.is_slow() {
             self.prober.awareness.record(HealthEvent::LateAcks);

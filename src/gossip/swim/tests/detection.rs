@@ -448,6 +448,57 @@ fn late_acks_stop_triggering_indirect_probes() {
 }
 
 #[test]
+fn slow_node_waits_for_acks_beyond_probe_interval() {
+    let mut node = DelayedAcks::new();
+    node.run(20 * SECOND, |_| Some(800));
+    node.run(20 * SECOND, |_| Some(2_500));
+    let mut actions = node.run(60 * SECOND, |_| Some(4_000));
+    assert!(node.swim.prober().is_slow());
+    assert_eq!(node.swim.stats().probes_failed, 0);
+    actions.retain(|action| {
+        matches!(
+            action,
+            SwimAction::FallbackProbe { .. }
+                | SwimAction::StartSync {
+                    reason: SyncReason::Scheduled,
+                    ..
+                }
+        )
+    });
+    assert_eq!(actions, [], "nothing should need a new connection");
+}
+
+#[test]
+fn acks_after_probe_has_ended_make_node_slow() {
+    let mut node = DelayedAcks::new();
+    // No probe lasts this long, however unhealthy the node is.
+    node.run(20 * SECOND, |_| Some(8_500));
+    assert!(node.swim.prober().is_slow());
+}
+
+#[test]
+fn slow_node_gossips_once_per_round_trip() {
+    for (delay, expected) in [(10, 250), (800, 800)] {
+        let mut node = DelayedAcks::new();
+        node.run(30 * SECOND, |_| Some(delay));
+        let DelayedAcks { mut swim, now, .. } = node;
+        admit_record(&mut swim, now, &record("d", 1, 0));
+        swim.handle_timeout(now);
+        let next_tick = now + Duration::from_millis(expected);
+        assert_eq!(swim.dissemination.next_timeout(true), Some(next_tick));
+    }
+}
+
+#[test]
+fn slow_node_detects_silent_member() {
+    let mut node = DelayedAcks::new();
+    node.run(30 * SECOND, |_| Some(800));
+    node.run(30 * SECOND, |id| (id != "a").then_some(800));
+    assert!(node.swim.prober().is_slow());
+    assert_eq!(state(&node.swim, "a"), Some(MemberState::Dead));
+}
+
+#[test]
 fn idle_connections_wait_for_ack() {
     for (delay, expected) in [(Some(10), 2), (Some(400), 1), (None, 0)] {
         let mut node = DelayedAcks::new();

@@ -8,8 +8,8 @@
 //!
 //! Once the host has answered the SYN, a slow handshake usually means that one of the two nodes is
 //! short of CPU, and another handshake would only add to its load. The network could still have
-//! failed just then, though. If messages or probes depend on the connection, the dial is therefore
-//! hedged in the end, but after a much longer wait.
+//! failed just then, so the dial is hedged in the end, but after a much longer wait. A node whose
+//! acks are late as well doesn't hedge such a member dial at all.
 //!
 //! # Stalled connections
 //!
@@ -94,8 +94,17 @@ impl HedgeTimer {
         self.answered_at = Some(now);
     }
 
-    pub(super) const fn is_answered(&self) -> bool {
+    pub(crate) const fn is_answered(&self) -> bool {
         self.answered_at.is_some()
+    }
+
+    /// Returns whether the dials have stopped making progress, as they do if the member is lost or
+    /// frozen. A handshake is given at least `floor`.
+    pub(super) fn is_stuck(&self, now: Timestamp, floor: Duration) -> bool {
+        match self.answered_at {
+            Some(at) => at + ANSWERED_HEDGE_DELAY.max(floor) <= now,
+            None => self.dialed_at + HEDGE_DELAY <= now,
+        }
     }
 
     /// Returns when to start the next dial.
@@ -152,8 +161,13 @@ impl RoundTrips {
 }
 
 /// Returns when a connection will be considered stalled if nothing arrives from now on.
-fn stall_deadline(context: &MembershipContext, round_trips: Option<&RoundTrips>) -> Timestamp {
+fn stall_deadline(
+    context: &MembershipContext,
+    peer: &MemberId,
+    round_trips: Option<&RoundTrips>,
+) -> Timestamp {
     let timeout = round_trips.map_or(STALL_TIMEOUT, RoundTrips::stall_timeout);
+    let timeout = timeout.max(context.timeout_floor(peer));
     context.now + timeout.min(context.options.handshake_timeout.max(STALL_TIMEOUT))
 }
 
@@ -194,12 +208,13 @@ impl LinkTable {
 
     /// Sends a ping and starts waiting for its ack.
     fn ping(&mut self, context: &mut MembershipContext, link: LinkId, id: u64) {
-        let round_trips = self.round_trips.get(&self.watched(link).peer);
+        let peer = &self.watched(link).peer;
+        let stalls_at = stall_deadline(context, peer, self.round_trips.get(peer));
         let check = self.checks.entry(link).or_default();
         let deadline = if check.is_stalled {
             context.deadline()
         } else {
-            stall_deadline(context, round_trips)
+            stalls_at
         };
         if check.unacked_pings == 0 {
             check.deadline = Some(deadline);
@@ -249,7 +264,7 @@ impl LinkTable {
         };
         let was_stalled = std::mem::take(&mut check.is_stalled);
         check.has_timed_out = false;
-        check.deadline = Some(stall_deadline(context, self.round_trips.get(&peer)));
+        check.deadline = Some(stall_deadline(context, &peer, self.round_trips.get(&peer)));
         if check.unacked_pings == 0 {
             self.checks.remove(&link);
         }

@@ -245,22 +245,25 @@ impl LinkTable {
         }
     }
 
+    /// Returns whether work that isn't urgent should wait instead of dialing a member.
+    ///
+    /// A slow node runs one handshake at a time. More wouldn't finish any sooner, and could all
+    /// time out together. Dials that are stuck cost nothing, so they don't count.
+    pub(crate) fn should_defer_dial(&self, context: &MembershipContext, id: &MemberId) -> bool {
+        let is_running = |(peer, dial): (&MemberId, &Dial)| {
+            !dial
+                .timer
+                .is_stuck(context.now, context.timeout_floor(peer))
+        };
+        context.swim.prober().is_slow()
+            && !self.dials.contains_key(id)
+            && self.dials.iter().any(is_running)
+            && !self.is_connected(id)
+    }
+
     /// Returns the timer for the dials in progress to a member, if there are any.
     pub(crate) fn hedge_timer(&self, id: &MemberId) -> Option<HedgeTimer> {
         self.dials.get(id).map(|dial| dial.timer)
-    }
-
-    /// Returns whether it's worth hedging a slow dial to a member. If the host has answered and
-    /// probes travel as datagrams, nothing is urgent enough to justify a second handshake.
-    pub(crate) fn should_hedge(&self, context: &MembershipContext, id: &MemberId) -> bool {
-        let (Some(dial), Some(member)) = (self.dials.get(id), context.swim.member(id.as_str()))
-        else {
-            return true;
-        };
-        let has_moved = self
-            .entry(dial.link)
-            .is_none_or(|entry| entry.addr != member.addr());
-        has_moved || !dial.timer.is_answered() || !context.swim.exchanges_datagrams(member)
     }
 
     /// Records that a member dial has completed its TCP or TLS handshake.

@@ -42,7 +42,7 @@ impl LinkTable {
             1 => live_len <= SPARE_MEMBERS_MAX && member.is_some_and(|it| uses_udp(context, it)),
             _ => false,
         };
-        if is_needed {
+        if is_needed && !self.should_defer_dial(context, id) {
             self.ensure_dialed(context, id);
         }
     }

@@ -179,7 +179,9 @@ impl MetadataFetches {
                 continue;
             }
             let is_useless = !context.is_live(&peer) || requests.is_delayed(OWNER, &peer);
-            if !is_useless && !requests.has_slot(OWNER, &peer, REQUESTS_MAX) {
+            let must_wait = !requests.has_slot(OWNER, &peer, REQUESTS_MAX)
+                || links.should_defer_dial(context, &peer);
+            if !is_useless && must_wait {
                 continue;
             }
             let owners = self.due.get(&peer);
