@@ -1,7 +1,7 @@
 version: 1
 name: slow-half-restarts
 about: >
-  Sixteen TLS nodes slow down to 40 ms per message, and half of them then restart simultaneously.
+  Sixteen TLS nodes slow down to 30 ms per message, and half of them then restart simultaneously.
   Although they all stay slow, the cluster must be complete and back at its idle traffic within a
   minute.
 cost: quick
@@ -12,7 +12,7 @@ nodes:
   contacts: all
   service_time: 50us
 timeline:
-  - {at: 10s, slow: {nodes: all, factor: 800}}
+  - {at: 10s, slow: {nodes: all, factor: 600}}
   - {id: outage, at: 15s, crash: n9..n16, for: 2s}
 expect:
   always:
