@@ -17,3 +17,5 @@ expect:
     - {traffic: {messages: 5}, from: 60s}
   eventually:
     - {within: 60s, views: truth}
+  finally:
+    - {after: 60s, views: truth}

@@ -19,3 +19,5 @@ expect:
     - {traffic: {messages: 5}, from: outage.end + 60s}
   eventually:
     - {within: 60s, of: outage.end, views: truth}
+  finally:
+    - {after: 60s, views: truth}

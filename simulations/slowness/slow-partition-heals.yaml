@@ -19,3 +19,5 @@ expect:
     - {traffic: {messages: 5}, from: split.end + 45s}
   eventually:
     - {within: 45s, of: split.end, views: truth}
+  finally:
+    - {after: 45s, views: truth}
