@@ -281,7 +281,7 @@ fn metrics_port_serves_only_metrics_and_probes() {
         "exposing metrics without opting in should be a configuration error"
     );
     let log = open.process.stderr();
-    assert!(log.contains("management.server.metricsPublic"), "{log}");
+    assert!(log.contains("MANAGEMENT_SERVER_METRICSPUBLIC"), "{log}");
 
     variables.push(("MANAGEMENT_SERVER_METRICSPUBLIC", "true".to_owned()));
     for is_alone in [false, true] {
