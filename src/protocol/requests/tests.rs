@@ -232,7 +232,7 @@ impl Fixture {
                         &mut ack,
                     );
                     let ack = GossipBody::decode(&ack).unwrap();
-                    context.now = context.now + Duration::from_millis(900);
+                    context.now += Duration::from_millis(900);
                     let (now, from) = (context.now, to.as_str());
                     context
                         .swim

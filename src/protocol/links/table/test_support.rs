@@ -33,7 +33,7 @@ impl LinkTable {
             origin: None,
         });
         let entry = self.remove(link);
-        let mut entry = entry.unwrap_or(LinkEntry::new(opened.peer, LinkOwner::Accepted));
+        let mut entry = entry.unwrap_or_else(|| LinkEntry::new(opened.peer, LinkOwner::Accepted));
         entry.handshake = Some(handshake);
         self.open.insert(link, entry);
         authenticated
