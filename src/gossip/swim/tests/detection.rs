@@ -484,8 +484,10 @@ fn slow_node_gossips_once_per_round_trip() {
         let DelayedAcks { mut swim, now, .. } = node;
         admit_record(&mut swim, now, &record("d", 1, 0));
         swim.handle_timeout(now);
-        let next_tick = now + Duration::from_millis(expected);
-        assert_eq!(swim.dissemination.next_timeout(true), Some(next_tick));
+        let next_tick = swim.dissemination.next_timeout(true).unwrap();
+        let wait = next_tick.saturating_since(now).as_millis();
+        // The fixture delivers acks up to 10 ms late.
+        assert!((expected..=expected + 10).contains(&wait), "{wait} ms");
     }
 }
 
