@@ -407,6 +407,12 @@ impl ClusterBootstrap {
         self.next_round.is_some() || self.is_in_round
     }
 
+    /// Returns whether bootstrapping is still looking for members. After a successful join, a round
+    /// that is only waiting for overdue dials doesn't count, although it may last much longer.
+    pub(super) fn is_searching(&self) -> bool {
+        self.is_running() && (!self.has_joined() || self.expects_answer())
+    }
+
     pub(super) fn next_timeout(&self) -> Option<Timestamp> {
         let is_held_up = self.is_held_up();
         let deadlines = self.addrs.values().filter_map(|state| match *state {
@@ -863,6 +869,20 @@ mod tests {
         assert!(contacts.expects_answer());
         assert_eq!(contacts.next_dials(NOW + SILENCE_TIMEOUT, &mut rng), []);
         assert!(!contacts.expects_answer());
+    }
+
+    #[test]
+    fn silent_dial_does_not_prolong_search_after_join() {
+        let BootstrapFixture {
+            mut contacts,
+            mut rng,
+        } = BootstrapFixture::start(&[&[2], &[3]]);
+        contacts.next_dials(NOW, &mut rng);
+        let later = NOW + SILENCE_TIMEOUT;
+        contacts.next_dials(later, &mut rng);
+        assert!(contacts.is_searching());
+        contacts.record_outcome(later, addr(2), ContactOutcome::Done);
+        assert!(contacts.is_running() && !contacts.is_searching());
     }
 
     #[test]

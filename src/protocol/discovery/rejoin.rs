@@ -47,7 +47,7 @@ impl Discovery {
             .flat_map(|(addr, lost)| self.find_lost_member(addr, lost))
             .collect();
         // Bootstrapping already resolves and dials the contact points while we're alone.
-        if self.bootstrap.is_running() {
+        if self.bootstrap.is_searching() {
             return steps;
         }
         steps.extend(
