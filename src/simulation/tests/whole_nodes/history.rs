@@ -232,6 +232,15 @@ impl Life {
         view.is_some_and(|(_, view)| view.contains(&other.id))
     }
 
+    /// Returns `true` if this node considered `other` alive or suspect at any time in `window`.
+    pub(super) fn lists(&self, other: &Self, window: &Window) -> bool {
+        let ends = self.records.iter().skip(1).map(|(at, _)| *at);
+        let mut periods = self.records.iter().zip(ends.chain([self.ended_at]));
+        periods.any(|((since, live), until)| {
+            live.contains(&other.id) && overlaps(&(*since..=until), window)
+        })
+    }
+
     /// Returns `true` if `other` was in this node's live view at any time up to `until`.
     pub(super) fn has_seen(&self, other: &Self, until: Duration) -> bool {
         let mut views = self.views.iter();

@@ -13,6 +13,7 @@ use super::faults::Window;
 use super::history::NEVER;
 use super::initial_cut::InitialCut;
 use super::lasting::LastingFaults;
+use super::network_outage::NetworkOutage;
 use super::revocation::{Breach, Revocation};
 use super::setup::Activity::{
     Broadcast, ContactPoints, DrainAndLeave, FastMetadata, Leave, Metadata, OneWayMessage, Renewal,
@@ -723,6 +724,33 @@ fn regressions() -> Vec<Regression> {
                       {at: 18s 127ms, for: 1s 354ms, leave: n7}, \
                       {at: 9s 639ms, crash: n3, for: 21s 246ms}]",
         },
+        // After its isolation, n1 told a restarted node about the lost n4, and the checks gave that
+        // node no time to probe it.
+        Regression {
+            seed: 1535,
+            setup: Setup {
+                transport: Quic,
+                members: 12,
+                voters: 1,
+                security: SharedCertificates(3),
+                workload: vec![
+                    ContactPoints,
+                    DrainAndLeave,
+                    Metadata,
+                    OneWayMessage,
+                    Renewal,
+                    Request,
+                ],
+                lasting: LastingFaults {
+                    lost_host: Some((NodeId(3), Duration::from_micros(2_537_378))),
+                    blocked_udp: None,
+                },
+                network_outage: Some(NetworkOutage(micros(1_000_000, 4_985_425))),
+                with_initial_metadata: [0, 1, 3, 4, 5, 6, 7, 8, 10].map(NodeId).into(),
+                ..base()
+            },
+            faults: "[{at: 4s 421ms, for: 23s 400ms, isolate: n1}]",
+        },
     ]
 }
 
@@ -739,6 +767,32 @@ fn seeds_that_found_bugs_keep_their_promises() {
         // Random seeds rarely exercise this promise, so make sure this one does.
         let checked = &report.verdicts.checked;
         assert!(seed != DEAF_SEED || checked.contains_key(&Promise::DeafMemberIsRemoved));
+        keeps_promises(&report)
+    });
+}
+
+/// n5 is lost while n1 is paused, and the others restart. With no tombstones left, they accept n1's
+/// record of n5 when it resumes, and must then remove n5 themselves.
+#[test]
+fn restarted_nodes_remove_lost_member_from_outdated_view() {
+    for_each_seed([1], async |network| {
+        let setup = Setup {
+            members: 5,
+            lasting: LastingFaults {
+                lost_host: Some((NodeId(4), secs(6))),
+                blocked_udp: None,
+            },
+            ..base()
+        };
+        let faults = "[{at: 5s, for: 19s, pause: n1}, {at: 7s, for: 500ms, crash: n2}, \
+                       {at: 7s, for: 500ms, crash: n3}, {at: 7s, for: 500ms, crash: n4}]";
+        let report = run(network.clone(), setup, Some(faults)).await?;
+        let transcript = network.transcript();
+        let is_revived = transcript.changes().any(|change| {
+            (change.subject, change.from) == (NodeId(4), None)
+                && transcript.elapsed(change.at) >= secs(24)
+        });
+        assert!(is_revived, "a restarted node should hear of n5 from n1");
         keeps_promises(&report)
     });
 }
