@@ -12,15 +12,13 @@ use crate::links::{
     LINKS_MAX, LIVENESS_PING, LinkClosure, LinkTable, QUEUED_BODIES_MAX, RoundTrips, STALL_TIMEOUT,
 };
 use crate::tests::Part;
-use crate::tests::{NOW, add_member, node, record};
+use crate::tests::{NOW, add_member, make_slow, node, record};
 use crate::{LinkSecurity, Membership, MembershipOutput, OpenedLink};
 use phalanx_common::Timestamp;
-use phalanx_gossip::fault_injection::AcceptAll;
 use phalanx_gossip::member::{Generation, MemberId};
-use phalanx_gossip::swim::{Channel, DisconnectKind, SwimAction};
+use phalanx_gossip::swim::DisconnectKind;
 use phalanx_gossip::wire::frame::Request;
 use phalanx_gossip::wire::hello::ConnectionSide;
-use phalanx_gossip::wire::message::{GossipBody, GossipMessage, encode_message};
 use phalanx_test_support::seeds;
 
 const GENERATION: Generation = Generation::new(1);
@@ -205,52 +203,6 @@ impl Fixture {
         self.node.context.now = end;
     }
 
-    /// Adds members `b` and `c`, and acks every probe after 900 ms until the node considers itself
-    /// slow. Its timeouts are then at least 3.6 s.
-    fn make_slow(&mut self) {
-        add_member(&mut self.node, &record("b", 3, 1));
-        add_member(&mut self.node, &record("c", 4, 1));
-        let context = &mut self.node.context;
-        while !context.swim.prober().is_slow() {
-            let (at, _) = context.swim.next_timeout().unwrap();
-            context.now = context.now.max(at);
-            context.swim.handle_timeout(context.now);
-            let actions: Vec<_> = std::iter::from_fn(|| context.swim.poll()).collect();
-            for action in actions {
-                if let SwimAction::Send { to, body } = action
-                    && let GossipMessage::Ping { probe, .. } =
-                        GossipBody::decode(&body).unwrap().message
-                {
-                    let generation = context.swim.local().generation();
-                    let mut ack = Vec::new();
-                    encode_message(
-                        &GossipMessage::Ack {
-                            probe,
-                            generation,
-                            view: 0,
-                        },
-                        &mut ack,
-                    );
-                    let ack = GossipBody::decode(&ack).unwrap();
-                    context.now += Duration::from_millis(900);
-                    let (now, from) = (context.now, to.as_str());
-                    context
-                        .swim
-                        .handle_body(
-                            now,
-                            from,
-                            GENERATION,
-                            Channel::Datagram,
-                            &ack,
-                            &mut AcceptAll,
-                        )
-                        .unwrap();
-                }
-            }
-        }
-        context.outbox.clear();
-    }
-
     fn take_sent(&mut self) -> Vec<(LinkId, &'static str)> {
         self.sent
             .drain(..)
@@ -370,7 +322,7 @@ fn answered_dial_is_hedged_late_or_never_by_slow_node() {
     for (is_slow, dials) in [(false, 2), (true, 1)] {
         let mut fixture = Fixture::new(&[]);
         if is_slow {
-            fixture.make_slow();
+            make_slow(&mut fixture.node);
         }
         fixture.request("a");
         let (_, link) = fixture.dials[0];
@@ -567,7 +519,7 @@ fn slow_handshake_raises_stall_timeout() {
 #[test]
 fn slow_node_waits_longer_for_connections_and_dials() {
     let mut fixture = Fixture::new(&LINKS[..1]);
-    fixture.make_slow();
+    make_slow(&mut fixture.node);
     fixture.request("a");
     fixture.request("b");
     fixture.advance(3_599);
@@ -579,7 +531,7 @@ fn slow_node_waits_longer_for_connections_and_dials() {
 #[test]
 fn slow_node_defers_idle_connection_until_other_dial_is_stuck() {
     let mut fixture = Fixture::new(&[]);
-    fixture.make_slow();
+    make_slow(&mut fixture.node);
     let monitor = |fixture: &mut Fixture, member| {
         fixture.input(|node| node.links.ensure_monitored(&mut node.context, &id(member)));
         fixture.dials.len()

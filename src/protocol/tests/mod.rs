@@ -2,6 +2,7 @@
 
 mod attack;
 mod cluster_origin;
+mod healing;
 mod host_changes;
 mod messages;
 mod refusals;
@@ -16,9 +17,10 @@ use super::*;
 use crate::crypto::RngSeed;
 use phalanx_gossip::fault_injection::AcceptAll;
 use phalanx_gossip::member::{MemberRecord, Metadata, Role};
+use phalanx_gossip::swim::{Channel, SwimAction};
 use phalanx_gossip::wire::datagram::{DatagramHeader, encode_header};
 use phalanx_gossip::wire::hash::cluster_hash;
-use phalanx_gossip::wire::message::{GossipMessage, encode_message};
+use phalanx_gossip::wire::message::{GossipBody, GossipMessage, encode_message};
 use phalanx_gossip::wire::update::{decode_record, encode_record};
 
 /// Selects the counter that a datagram should increment.
@@ -106,6 +108,54 @@ pub(super) fn add_member(node: &mut Membership, record: &MemberRecord) {
     node.run_to_quiescence();
 }
 
+/// Adds members `b` and `c`, and acks every probe after 900 ms until the node considers itself
+/// slow. Its timeouts are then at least 3.6 s.
+pub(super) fn make_slow(node: &mut Membership) {
+    add_member(node, &record("b", 3, 1));
+    add_member(node, &record("c", 4, 1));
+    let context = &mut node.context;
+    while !context.swim.prober().is_slow() {
+        let (at, _) = context.swim.next_timeout().unwrap();
+        context.now = context.now.max(at);
+        context.swim.handle_timeout(context.now);
+        let actions: Vec<_> = std::iter::from_fn(|| context.swim.poll()).collect();
+        for action in actions {
+            if let SwimAction::Send { to, body } = action
+                && let GossipMessage::Ping { probe, .. } =
+                    GossipBody::decode(&body).unwrap().message
+            {
+                context.now += Duration::from_millis(900);
+                ack(context, &to, probe);
+            }
+        }
+    }
+    context.outbox.clear();
+}
+
+/// Delivers an ack from a member's first generation.
+fn ack(context: &mut MembershipContext, from: &MemberId, probe: u64) {
+    let message = GossipMessage::Ack {
+        probe,
+        generation: context.swim.local().generation(),
+        view: 0,
+    };
+    let mut bytes = Vec::new();
+    encode_message(&message, &mut bytes);
+    let body = GossipBody::decode(&bytes).unwrap();
+    let (now, generation) = (context.now, Generation::new(1));
+    context
+        .swim
+        .handle_body(
+            now,
+            from.as_str(),
+            generation,
+            Channel::Datagram,
+            &body,
+            &mut AcceptAll,
+        )
+        .unwrap();
+}
+
 /// Builds a datagram from member 2 to member 1 in the cluster "blue", letting `mutate` adjust the
 /// header.
 fn datagram(mutate: impl FnOnce(&mut DatagramHeader<'_>)) -> Vec<u8> {
@@ -130,6 +180,15 @@ fn outputs(node: &mut Membership) -> Vec<MembershipOutput> {
         output => Some(output),
     })
     .collect()
+}
+
+/// Drains the node's outputs, and returns the dials among them.
+pub(super) fn dials(node: &mut Membership) -> Vec<(SocketAddr, LinkId)> {
+    let dial = |output| match output {
+        MembershipOutput::Open { addr, link, .. } => Some((addr, link)),
+        _ => None,
+    };
+    outputs(node).into_iter().filter_map(dial).collect()
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{NOW, add_member, node, outputs, record};
+use super::{NOW, add_member, dials, make_slow, node, outputs, record};
 use crate::requests::ProtocolViolation;
 use crate::sync::SYNCS_MAX;
 use crate::tests::Part;
@@ -135,6 +135,18 @@ fn concurrent_syncs_are_limited_and_expire() {
     );
     advance(&mut node, Duration::from_secs(15));
     assert!(start(&mut node, 8, SyncReason::ViewsDiffer).is_some());
+}
+
+#[test]
+fn slow_node_dials_for_one_extra_sync_at_a_time() {
+    let mut node = node(None);
+    node.cluster.adopt(ClusterOrigin([1; 16]));
+    make_slow(&mut node);
+    for (with, expected) in [("b", 1), ("c", 0)] {
+        let (with, reason) = (MemberId::new(with).unwrap(), SyncReason::ViewsDiffer);
+        node.dispatch_swim(SwimAction::StartSync { with, reason });
+        assert_eq!(dials(&mut node).len(), expected);
+    }
 }
 
 #[test]

@@ -322,7 +322,7 @@ mod tests {
     use super::*;
     use crate::LinkId;
     use crate::MembershipOutput;
-    use crate::tests::{NOW, add_member, node, record};
+    use crate::tests::{NOW, add_member, dials, make_slow, node, record};
     use phalanx_gossip::wire::frame::Frame;
 
     /// Other members may have the record but still be waiting for the content themselves.
@@ -355,5 +355,20 @@ mod tests {
             asked,
             [(LinkId::accepted(0), "a"), (LinkId::accepted(1), "b")]
         );
+    }
+
+    #[test]
+    fn slow_node_dials_for_one_fetch_at_a_time() {
+        let mut node = node(None);
+        make_slow(&mut node);
+        let context = &mut node.context;
+        let mut fetches = MetadataFetches::default();
+        for id in ["b", "c"] {
+            let owner = context.swim.member(id).unwrap();
+            let (fetch, from) = (MetadataFetch::new(owner, None), owner.id().clone());
+            fetches.start(context, &node.links, fetch, from, false);
+        }
+        fetches.send_requests(context, &mut node.requests, &mut node.links, |_| false);
+        assert_eq!(dials(&mut node).len(), 1);
     }
 }

@@ -1,0 +1,50 @@
+//! Single-node tests for when partition healing dials the contact points.
+
+use std::time::Duration;
+
+use super::{NOW, add_member, addr, dials, make_slow, node, outputs, record};
+use crate::join::JoinReason;
+use crate::*;
+
+/// Advances time to the healer's next turn, and returns the addresses that it dials.
+fn heal(node: &mut Membership) -> Vec<SocketAddr> {
+    node.context.now += Duration::from_secs(8);
+    node.run_to_quiescence();
+    outputs(node);
+    let steps = node.discovery.heal(&mut node.context, &node.outgoing);
+    node.dispatch_discovery(steps);
+    dials(node).into_iter().map(|(to, _)| to).collect()
+}
+
+#[test]
+fn healer_dials_contact_point_while_another_is_silent() {
+    let mut node = node(None);
+    add_member(&mut node, &record("2", 2, 5));
+    // A member's address counts as a successful join, and the other address never answers.
+    node.join(NOW, &[addr(2).into(), addr(3).into()]);
+    // Once the member has moved, its old address may lead to a separate cluster.
+    add_member(&mut node, &record("2", 4, 6));
+    assert_eq!(heal(&mut node), [addr(2)]);
+}
+
+#[test]
+fn slow_node_skips_healing_while_join_is_under_way() {
+    for (is_slow, expected) in [(false, vec![addr(3)]), (true, vec![])] {
+        let mut node = node(None);
+        if is_slow {
+            make_slow(&mut node);
+        } else {
+            add_member(&mut node, &record("b", 3, 1));
+        }
+        node.join(node.context.now, &[addr(3).into()]);
+        add_member(&mut node, &record("b", 5, 2));
+        outputs(&mut node);
+
+        node.as_joiner().start_join(addr(9), JoinReason::Contact);
+        let (_, link) = dials(&mut node)[0];
+        let (id, generation) = (MemberId::new("d").unwrap(), Generation::new(1));
+        let link = node.links.assume_authenticated(link, &id, generation);
+        node.as_joiner().request_join(&link).unwrap();
+        assert_eq!(heal(&mut node), expected);
+    }
+}
