@@ -319,6 +319,10 @@ impl ClusterBootstrap {
         let Some(state) = self.addrs.get_mut(&addr) else {
             return;
         };
+        // Partition healing may dial the address again, but can't undo a join.
+        if matches!(state, ContactAttemptState::Ended(ContactOutcome::Done, _)) {
+            return;
+        }
         let failed_quickly = matches!(state, ContactAttemptState::Dialing(..));
         let is_resolving = !self.resolving.is_empty();
         let retry_at = match &outcome {
@@ -395,9 +399,10 @@ impl ClusterBootstrap {
         self.addrs.clear();
     }
 
-    /// Resumes bootstrapping when the node finds itself alone again.
+    /// Resumes bootstrapping when the node finds itself alone again. A round that has already
+    /// joined is restarted, since it would otherwise be the last.
     pub(super) fn resume(&mut self, now: Timestamp) {
-        if !self.is_running() && !self.points.is_empty() {
+        if (!self.is_running() || self.has_joined()) && !self.points.is_empty() {
             self.backoff = BACKOFF_MIN;
             self.next_round = Some(now);
         }
@@ -408,9 +413,10 @@ impl ClusterBootstrap {
     }
 
     /// Returns whether bootstrapping is still looking for members. After a successful join, a round
-    /// that is only waiting for overdue dials doesn't count, although it may last much longer.
+    /// still counts while it waits for a slow handshake, but not for lost hosts or lookups.
     pub(super) fn is_searching(&self) -> bool {
-        self.is_running() && (!self.has_joined() || self.expects_answer())
+        let has_slow_handshake = self.overdue().any(|it| it == HostResponse::Answered);
+        self.is_running() && (!self.has_joined() || self.expects_answer() || has_slow_handshake)
     }
 
     pub(super) fn next_timeout(&self) -> Option<Timestamp> {
@@ -871,8 +877,8 @@ mod tests {
         assert!(!contacts.expects_answer());
     }
 
-    #[test]
-    fn silent_dial_does_not_prolong_search_after_join() {
+    /// Returns a round that has joined through port 2, while its dial to port 3 is still silent.
+    fn joined_with_silent_dial() -> ClusterBootstrap {
         let BootstrapFixture {
             mut contacts,
             mut rng,
@@ -882,7 +888,30 @@ mod tests {
         contacts.next_dials(later, &mut rng);
         assert!(contacts.is_searching());
         contacts.record_outcome(later, addr(2), ContactOutcome::Done);
+        contacts
+    }
+
+    #[test]
+    fn only_answered_dial_prolongs_search_after_join() {
+        let mut contacts = joined_with_silent_dial();
         assert!(contacts.is_running() && !contacts.is_searching());
+        contacts.record_answer(addr(3));
+        assert!(contacts.is_searching());
+    }
+
+    #[test]
+    fn failed_redial_does_not_undo_join() {
+        let mut contacts = joined_with_silent_dial();
+        contacts.record_outcome(NOW + SILENCE_TIMEOUT, addr(2), ContactOutcome::Unreachable);
+        assert!(!contacts.is_searching());
+    }
+
+    #[test]
+    fn bootstrap_restarts_if_node_is_alone_again_before_round_ends() {
+        let mut contacts = joined_with_silent_dial();
+        let later = NOW + SILENCE_TIMEOUT;
+        contacts.resume(later);
+        assert_eq!(contacts.start_round(later).len(), 2);
     }
 
     #[test]

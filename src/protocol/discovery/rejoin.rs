@@ -46,7 +46,7 @@ impl Discovery {
             .into_iter()
             .flat_map(|(addr, lost)| self.find_lost_member(addr, lost))
             .collect();
-        // Bootstrapping already resolves and dials the contact points while we're alone.
+        // Bootstrapping already resolves and dials the contact points while it's searching.
         if self.bootstrap.is_searching() {
             return steps;
         }
