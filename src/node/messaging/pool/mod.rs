@@ -186,7 +186,7 @@ impl Pool {
         });
     }
 
-    /// Records that a dial has established its TCP connection.
+    /// Records that a dial has completed its TCP or TLS handshake.
     pub(super) fn handle_dial_answered(&self, link: LinkId) {
         let now = self.clock.now();
         self.update(|state| {

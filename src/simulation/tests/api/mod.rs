@@ -9,4 +9,5 @@ mod operations;
 mod readiness;
 mod refused_joins;
 mod shard_leases;
+mod slow_dials;
 mod upgrade;
