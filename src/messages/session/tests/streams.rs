@@ -304,6 +304,14 @@ fn last_native_frame(end: &mut TestEndpoint) -> Option<(StreamId, SessionFrame)>
 }
 
 #[test]
+fn session_with_native_streams_skips_unknown_frames() {
+    let mut pair = native_pair();
+    pair.listener.receive_frame(0, &SessionFrame::Unknown(0xff));
+    pair.request("subject", Bytes::new());
+    pair.received_call();
+}
+
+#[test]
 fn stop_resets_idle_native_stream() {
     let mut pair = native_pair();
     let id = opened(&mut pair);
