@@ -30,15 +30,14 @@ pub(super) fn run(args: &DevCertsArgs) -> CommandResult {
         let key = &node.private_key;
         format!("{}   {}\n", chain.display(), key.display())
     });
-    let pair = if args.nodes.is_some() {
-        "one pair"
+    let advice = if args.nodes.is_some() {
+        "Give each node its own pair from this list"
     } else {
-        "this pair"
+        "Copy this pair to every node"
     };
     print(&format!(
         "{}\n\
-         Copy {pair} to every node, since certificates from separate runs don't trust each \
-         other.\n\
+         {advice}, since certificates from separate runs don't trust each other.\n\
          On each node, set ZEEBE_BROKER_NETWORK_SECURITY_ENABLED=true, point \
          ..._SECURITY_CERTIFICATECHAINPATH at its .pem file\n\
          and ..._SECURITY_PRIVATEKEYPATH at its .key file. The certificates work at any address \
