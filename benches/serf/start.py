@@ -1,9 +1,9 @@
 #!/usr/bin/env python3
 """Starts many Phalanx daemons with TLS at the same moment, and reports what it takes to form the cluster.
 
-    cargo build --release
-    sudo benches/serf/start.py target/release/phalanx --nodes 50 --cores 0.2 --runs 3
-    sudo benches/serf/start.py target/release/phalanx --nodes 200 --contacts all --watch
+    cargo build --profile dist --package phalanx-cli
+    sudo benches/serf/start.py target/dist/phalanx --nodes 50 --cores 0.2 --runs 3
+    sudo benches/serf/start.py target/dist/phalanx --nodes 200 --contacts all --watch
 
 Requires root and iproute2, and takes at least a minute per run. Exits with 1 if a cluster fails to form, a node exits
 or a kill goes unnoticed. See docs/explanation/measured-results.md for the method.
