@@ -10,11 +10,11 @@
 //!
 //! Datagrams that fail a check are counted by reason and never answered.
 
-use super::context::MembershipContext;
-use super::identities::IdentityVerifier;
-use super::local_member::LocalNode;
-use super::output::MembershipOutput;
+use crate::context::MembershipContext;
 use crate::crypto::{ReplayWindows, SequenceCounter};
+use crate::identities::IdentityVerifier;
+use crate::interface::MembershipOutput;
+use crate::local_member::LocalNode;
 use phalanx_gossip::member::{ClusterName, Generation, MemberId};
 use phalanx_gossip::swim::{Channel, GossipBodyError};
 use phalanx_gossip::wire::codec::DecodeError;

@@ -1,6 +1,6 @@
 //! Data shared between nodes in the same process.
 
-use super::identities::IdentityInterner;
+use crate::verification::IdentityInterner;
 use phalanx_gossip::swim::RecordInternPool;
 use phalanx_trust::SignatureCache;
 

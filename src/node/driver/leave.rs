@@ -98,7 +98,7 @@ impl Driver {
         let calls = shared.work.operations() + shared.messaging.inbound_calls();
         let has_work = handlers + calls + streams > 0;
         let progress = &mut self.leave;
-        let is_alone = PropagationBarrier::members(&shared.core()).next().is_none();
+        let is_alone = shared.core().barrier_members().next().is_none();
         let propagated = progress.propagated_version.load(Ordering::Relaxed);
         let unconfirmed_metadata = !is_alone && shared.metadata_version() > propagated;
         if (has_work || unconfirmed_metadata) && !progress.has_timed_out {

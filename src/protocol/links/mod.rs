@@ -1,15 +1,14 @@
 //! Connections, or *links*, and their handshakes.
 //!
-//! This module never calls the components that use a connection. `dispatch::links` does that, and
-//! follows a connection from the moment it opens until it closes.
+//! This module never calls the components that use a connection. `membership::links` does that,
+//! and follows a connection from the moment it opens until it closes.
 //!
 //! | module | responsibility |
 //! |---|---|
-//! | `link` | connection ids, owners and close reasons |
+//! | `owner` | what a connection is for, and how it was closed |
 //! | `table` | `LinkTable`: all connections and their deadlines |
 //! | `handshake` | `LinkHandshake`: authenticating a single connection |
 //! | `local_identity` | creating our hellos and proofs, and checking peers' hellos |
-//! | `authorize` | whether an authenticated peer may use a connection |
 //!
 //! # Invariants
 //!
@@ -17,19 +16,17 @@
 //! * Closing a connection only queues a [`ClosedLink`], so any code can do it without being
 //!   re-entered.
 
-pub(crate) mod authorize;
 mod handshake;
-mod link;
 mod local_identity;
+mod owner;
 mod table;
 
 pub(crate) use handshake::{
     AuthenticatedLink, AuthenticatedPeer, HandshakeStep, UNAUTHENTICATED_LEN_MAX,
 };
 #[cfg(test)]
-pub(crate) use link::DIAL_BACK_TIMEOUT;
-pub(crate) use link::{ClosedLink, LinkClosure, LinkOwner};
-pub use link::{FrameError, LinkChange, LinkId, LinkInfo, OpenedLink, PeerInfo};
+pub(crate) use owner::DIAL_BACK_TIMEOUT;
+pub(crate) use owner::{ClosedLink, LinkClosure, LinkOwner};
 pub(crate) use table::LIVENESS_PING;
 pub use table::{
     ConnectError, HedgeTimer, LinkTable, MESSAGE_LINKS_MAX, RoundTrips, STALL_TIMEOUT,

@@ -1,17 +1,20 @@
 //! Single-node tests for when partition healing dials the contact points.
 
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use super::{NOW, add_member, addr, dials, make_slow, node, outputs, record};
-use crate::join::JoinReason;
+use crate::discovery::JoinReason;
 use crate::*;
+use phalanx_gossip::member::{Generation, MemberId};
 
 /// Advances time to the healer's next turn, and returns the addresses that it dials.
 fn heal(node: &mut Membership) -> Vec<SocketAddr> {
     node.context.now += Duration::from_secs(8);
     node.run_to_quiescence();
     outputs(node);
-    let steps = node.discovery.heal(&mut node.context, &node.outgoing);
+    let is_joining = node.outgoing.is_under_way();
+    let steps = node.discovery.heal(&mut node.context, is_joining);
     node.dispatch_discovery(steps);
     dials(node).into_iter().map(|(to, _)| to).collect()
 }

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use rand::RngExt;
 use rand::seq::IndexedRandom;
+use rand::{RngExt, SeedableRng};
 
 use super::handshake::example_frames;
 use super::harness::{AdmissionNetwork, QueuedLinkEvent};

@@ -13,7 +13,8 @@ use rand::seq::IteratorRandom;
 
 use super::LinkTable;
 use crate::context::MembershipContext;
-use crate::links::{LinkClosure, LinkId};
+use crate::interface::LinkId;
+use crate::links::LinkClosure;
 use phalanx_gossip::member::MemberId;
 use phalanx_gossip::swim::Member;
 

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use super::cluster::{AttackCluster, Security, VICTIM};
-use crate::join::JoinReason;
+use crate::discovery::JoinReason;
 use crate::sync::pages;
 use phalanx_gossip::member::{ClusterName, Generation, MemberId};
 

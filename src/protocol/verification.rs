@@ -15,8 +15,7 @@ use std::sync::{Arc, Weak};
 use parking_lot::Mutex;
 
 use crate::context::MembershipContext;
-use crate::links::LinkId;
-use crate::output::MembershipOutput;
+use crate::interface::{ChainToVerify, LinkId, MembershipOutput, VerificationId};
 use crate::wire::hello::{IdentityClaims, IdentityHash, SignedIdentity};
 use phalanx_common::{RefusalCode, Timestamp, WallClock};
 use phalanx_gossip::member::IdentityDigest;
@@ -31,10 +30,6 @@ pub(crate) const VERIFICATIONS_MAX: usize = 16;
 /// Beyond this, the oldest is evicted and will be fetched again if needed. Members' identities
 /// aren't affected, since they're stored separately.
 pub(crate) const CACHED_IDENTITIES_MAX: usize = 16_384;
-
-/// Identifies a verification request. Ids are never reused.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct VerificationId(u64);
 
 /// A signed identity that this node has verified, along with details from its certificate chain.
 #[derive(Debug, PartialEq, Eq)]
@@ -112,6 +107,15 @@ impl VerifiedIdentity {
     pub const fn renew_by(&self) -> Timestamp {
         self.renew_by
     }
+
+    /// Describes `chain` as this identity's member would present it.
+    pub(crate) fn presenting(&self, chain: Vec<Vec<u8>>) -> ChainToVerify {
+        ChainToVerify {
+            id: self.claims.id.clone(),
+            advertised: self.claims.advertised.clone(),
+            chain,
+        }
+    }
 }
 
 /// Deduplicates verified identities across the nodes in a process. Clones refer to the same store.
@@ -155,21 +159,6 @@ pub(crate) enum VerifyWaiter {
     Link(LinkId, IpAddr),
     /// The records that refer to a fetched or re-verified identity.
     Records,
-}
-
-/// Why the driver rejected a signed identity.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct IdentityRejection {
-    /// The code to send to the peer.
-    pub code: RefusalCode,
-    /// The underlying error, which is only reported locally.
-    pub detail: Option<String>,
-}
-
-impl From<RefusalCode> for IdentityRejection {
-    fn from(code: RefusalCode) -> Self {
-        Self { code, detail: None }
-    }
 }
 
 #[derive(Debug)]
@@ -311,7 +300,7 @@ impl IdentityCache {
     }
 
     /// Drops the identities from handshakes that neither a member nor an open connection uses.
-    pub(super) fn prune(
+    pub(crate) fn prune(
         &mut self,
         is_member: impl Fn(&IdentityDigest) -> bool,
         connected: impl Iterator<Item = IdentityDigest>,

@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
-use crate::Membership;
-use crate::links::{LinkClosure, LinkId};
-use crate::replication::barrier::{self, BarrierOutcome, PropagationBarrier};
+use super::Membership;
+use crate::interface::{BarrierOutcome, LinkId};
+use crate::links::LinkClosure;
+use crate::replication::barrier::{self, PropagationBarrier};
 use crate::replication::metadata::MissCause;
 use crate::requests::{PendingRequest, ProtocolViolation, ReplyTo, RequestOwner};
 use crate::sync::{self, SyncCorrections};

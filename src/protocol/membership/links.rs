@@ -5,15 +5,15 @@
 
 use std::time::Duration;
 
-use crate::identities::refuses_certificate;
+use super::Membership;
+use crate::identities::{authorize, refuses_certificate};
+use crate::interface::{LinkId, MembershipOutput, OpenedLink};
 use crate::join::JoinProgress;
 use crate::links::{
-    AuthenticatedLink, AuthenticatedPeer, ClosedLink, HandshakeStep, LinkClosure, LinkId,
-    LinkOwner, OpenedLink, authorize,
+    AuthenticatedLink, AuthenticatedPeer, ClosedLink, HandshakeStep, LinkClosure, LinkOwner,
 };
 use crate::wire::frame::Frame;
 use crate::wire::hello::LinkPurpose;
-use crate::{Membership, MembershipOutput};
 use phalanx_common::RefusalCode;
 use phalanx_gossip::member::MemberId;
 
@@ -118,7 +118,7 @@ impl Membership {
 
 // Authenticating and authorizing.
 impl Membership {
-    pub(crate) fn advance_handshake(
+    pub(super) fn advance_handshake(
         &mut self,
         link: LinkId,
         step: HandshakeStep,
@@ -265,7 +265,7 @@ impl Membership {
     }
 
     /// Restarts the joins whose peers we can no longer vouch for, even if they stay silent.
-    pub(crate) fn restart_untrusted_joins(&mut self) {
+    pub(super) fn restart_untrusted_joins(&mut self) {
         for link in self.links.ids() {
             if self.is_untrusted_join(link) {
                 self.restart_join(link);
@@ -350,9 +350,9 @@ impl Membership {
                 let steps = self.discovery.rejoin(
                     &self.context,
                     &self.identities,
-                    &self.outgoing,
                     id,
                     closed.addr,
+                    |addr| self.outgoing.is_attempting(addr),
                 );
                 self.dispatch_discovery(steps);
             }

@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use super::{BarrierOutcome, LinkId, PeerInfo, VerificationId, VerifiedIdentity};
+use super::{LinkId, PeerInfo};
 use crate::interface::{ContactPoint, Event};
 use crate::wire::frame::{Frame, PeerCheckFailure};
 use crate::wire::hello::{ConnectionSide, SignedIdentity};
@@ -17,7 +17,7 @@ use phalanx_gossip::member::MemberId;
 #[derive(Clone, Debug)]
 #[must_use]
 pub enum MembershipOutput {
-    /// Pass the outcome to the caller of [`super::Membership::poll_barrier`].
+    /// Pass the outcome to the caller of [`crate::Membership::poll_barrier`].
     BarrierPolled {
         /// The tag that the caller assigned to this poll.
         poll: u64,
@@ -27,7 +27,7 @@ pub enum MembershipOutput {
     /// Check whether a TCP port is open.
     ///
     /// Connect to `addr`, close the connection after `wait`, and pass the outcome to
-    /// [`super::Membership::handle_port`]. Give up if it can't be established within
+    /// [`crate::Membership::handle_port`]. Give up if it can't be established within
     /// [`PORT_CHECK_TIMEOUT`](phalanx_gossip::swim::PORT_CHECK_TIMEOUT).
     CheckPort {
         /// Identifies the check when reporting its outcome.
@@ -40,7 +40,7 @@ pub enum MembershipOutput {
     },
     /// Flush a connection's queued frames and close it. There's no need to report the closure.
     Close(LinkId),
-    /// A dial started by [`super::Membership::connect`] has failed. Notify any callers waiting for
+    /// A dial started by [`crate::Membership::connect`] has failed. Notify any callers waiting for
     /// it.
     ConnectFailed {
         /// The id returned by `connect`.
@@ -50,13 +50,13 @@ pub enum MembershipOutput {
     },
     /// Deliver an event to the application.
     Event(Event),
-    /// Pass the result to the caller of [`super::Membership::check_connectivity`].
+    /// Pass the result to the caller of [`crate::Membership::check_connectivity`].
     ConnectivityChecked(Vec<PeerCheckReport>),
     /// Take over a message connection.
     ///
     /// The handshake is complete and the peer is a live member, so no more frames will be
-    /// exchanged. If the connection shuts down cleanly, call [`super::Membership::disconnect`]. If
-    /// it is lost, report [`super::LinkChange::Closed`] instead. The state machine may also ask you
+    /// exchanged. If the connection shuts down cleanly, call [`crate::Membership::disconnect`]. If
+    /// it is lost, report [`crate::LinkChange::Closed`] instead. The state machine may also ask you
     /// to close it with [`MembershipOutput::Close`].
     HandOver {
         /// The connection to take over.
@@ -69,14 +69,14 @@ pub enum MembershipOutput {
         first: Option<Frame>,
     },
     /// Verify a certificate chain as a handshake would, for both client and server use, and pass
-    /// the result to [`super::Membership::handle_chain_verified`].
+    /// the result to [`crate::Membership::handle_chain_verified`].
     VerifyChain {
         /// Identifies the request when reporting its result.
         id: ChainVerificationId,
         /// The certificate chain to verify.
         chain: ChainToVerify,
     },
-    /// Dial a peer and pass the result to [`super::Membership::handle_link`].
+    /// Dial a peer and pass the result to [`crate::Membership::handle_link`].
     Open {
         /// The id assigned to the new connection.
         link: LinkId,
@@ -86,12 +86,12 @@ pub enum MembershipOutput {
         transport: TransportChoice,
     },
     /// Resolve a contact point and pass all of its addresses to
-    /// [`super::Membership::handle_resolved`].
+    /// [`crate::Membership::handle_resolved`].
     Resolve(ContactPoint),
     /// Send a frame on a connection.
     Send(LinkId, Frame),
     /// Sign the encoded identity claims with the certificate's private key, and pass the result to
-    /// [`super::Membership::handle_signed`].
+    /// [`crate::Membership::handle_signed`].
     SignIdentity(Vec<u8>),
     /// Send a datagram, which is guaranteed to fit within the configured size limit.
     Transmit {
@@ -103,14 +103,14 @@ pub enum MembershipOutput {
     /// An event that is only useful for debug logs, because it changes nothing for the application
     /// or is covered by [`Event::JoinRefused`] or [`Event::MetadataChanged`].
     SuppressedEvent(Event),
-    /// Verify a signed identity and pass the result to [`super::Membership::handle_verified`].
+    /// Verify a signed identity and pass the result to [`crate::Membership::handle_verified`].
     VerifyIdentity {
         /// Identifies the request when reporting its result.
         id: VerificationId,
         /// The claims and signature to verify.
         signed_identity: SignedIdentity,
     },
-    /// There are no more outputs. If a wakeup is given, call [`super::Membership::handle_timeout`]
+    /// There are no more outputs. If a wakeup is given, call [`crate::Membership::handle_timeout`]
     /// at that time.
     Wait(Option<NextWakeup>),
 }
@@ -118,7 +118,7 @@ pub enum MembershipOutput {
 /// The transports that a driver may use for a dial.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TransportChoice {
-    /// Either QUIC or TCP, for dials started by [`super::Membership::connect`].
+    /// Either QUIC or TCP, for dials started by [`crate::Membership::connect`].
     ///
     /// Contains the peer's QUIC port, which is on the same host as the dialed address. Use TCP if
     /// it is `None` or the driver doesn't support QUIC.
@@ -169,7 +169,7 @@ pub struct PeerCheckReport {
 
 /// Identifies a [`MembershipOutput::VerifyChain`] request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct ChainVerificationId(pub(super) u64);
+pub struct ChainVerificationId(pub(crate) u64);
 
 /// A member's certificate chain, to be verified as it would be in a handshake.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -182,12 +182,21 @@ pub struct ChainToVerify {
     pub chain: Vec<Vec<u8>>,
 }
 
-impl ChainToVerify {
-    pub(super) fn new(verified: &VerifiedIdentity, chain: Vec<Vec<u8>>) -> Self {
-        Self {
-            id: verified.claims().id.clone(),
-            advertised: verified.claims().advertised.clone(),
-            chain,
-        }
-    }
+/// Identifies a verification request. Ids are never reused.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct VerificationId(pub(crate) u64);
+
+/// The result of a call to [`crate::Membership::poll_barrier`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum BarrierOutcome {
+    /// The member has received the update.
+    Confirmed {
+        /// Whether the member has a message connection to this node, or is dialing one. If so, the
+        /// confirmation may have overtaken calls that the member started earlier.
+        has_messages: bool,
+    },
+    /// The update may not have reached the member or one of its joiners yet. Poll again later.
+    Pending,
+    /// The member couldn't be reached, refused the connection or didn't reply in time.
+    Failed(RefusalCode),
 }

@@ -47,7 +47,7 @@ pub struct MembershipOptions {
     /// An optional shared secret that both sides of a join must know.
     pub token: Option<JoinToken>,
     /// The members that count towards quorum, whether or not they are running. At most
-    /// [`VOTERS_MAX`](super::VOTERS_MAX) are allowed.
+    /// [`VOTERS_MAX`](crate::VOTERS_MAX) are allowed.
     pub voters: Vec<MemberId>,
     /// Whether the driver serves message connections. If it doesn't, they are refused with
     /// `MessagingDisabled`.
@@ -125,7 +125,7 @@ pub struct LocalMemberConfig {
 impl LocalMemberConfig {
     /// Formats the advertised address as `host:port` for the signed identity, preferring the host
     /// name to the IP address.
-    pub(super) fn advertised_text(&self) -> String {
+    pub(crate) fn advertised_text(&self) -> String {
         match &self.host {
             Some(host) => ContactPoint {
                 host: host.clone(),

@@ -1,8 +1,9 @@
 //! Decides whether an authenticated peer may use a connection. Joiners are authorized separately,
 //! in `join::incoming`.
 
-use super::{LinkId, LinkTable, MESSAGE_LINKS_MAX, PeerInfo};
 use crate::identities::MemberCertificates;
+use crate::interface::{LinkId, PeerInfo};
+use crate::links::{LinkTable, MESSAGE_LINKS_MAX};
 use phalanx_common::RefusalCode;
 
 /// Checks that the id of a peer we've dialed isn't bound to another key. This must pass before we

@@ -1,24 +1,15 @@
 //! Runs the work that follows each input, and routes the failure detector's actions.
-//!
-//! | module | what it routes |
-//! |---|---|
-//! | `links` | everything that happens on a connection, by its owner |
-//! | `frames` | frames from members |
-//! | `joins` | discovery's decisions |
 
-mod frames;
-mod joins;
-mod links;
-
-use super::discovery::ViewProgress;
-use super::identities::RenewalStep;
-use super::join::JoinProgress;
-use super::links::LinkClosure;
-use super::replication::barrier::{self, BarrierOutcome};
-use super::replication::metadata::MissCause;
-use super::requests::{PendingRequest, RequestEvent, RequestOwner};
-use super::sync::SYNCS_MAX;
-use super::{Event, Membership, MembershipOutput};
+use super::Membership;
+use crate::discovery::ViewProgress;
+use crate::identities::RenewalStep;
+use crate::interface::{BarrierOutcome, Event, MembershipOutput};
+use crate::join::JoinProgress;
+use crate::links::LinkClosure;
+use crate::replication::barrier;
+use crate::replication::metadata::MissCause;
+use crate::requests::{PendingRequest, RequestEvent, RequestOwner};
+use crate::sync::SYNCS_MAX;
 use crate::wire::frame::{Frame, Request};
 use phalanx_common::RefusalCode;
 use phalanx_gossip::member::{Generation, MemberId};
@@ -46,7 +37,7 @@ impl Membership {
     /// stay in flight until a later input completes them. If a dial or request fails immediately,
     /// it either uses up one of a limited number of attempts or schedules its retry for a later
     /// time.
-    pub(super) fn run_to_quiescence(&mut self) {
+    pub(crate) fn run_to_quiescence(&mut self) {
         self.report_late_wakeup();
         loop {
             self.settle_links();
@@ -180,7 +171,7 @@ impl Membership {
 
 // Failure detector actions.
 impl Membership {
-    pub(super) fn dispatch_swim(&mut self, action: swim::SwimAction) {
+    pub(crate) fn dispatch_swim(&mut self, action: swim::SwimAction) {
         use swim::SwimAction;
         let context = &mut self.context;
         match action {
@@ -334,7 +325,7 @@ impl Membership {
     }
 
     /// Notifies a request's owner that it has failed.
-    fn handle_failure(&mut self, request: &PendingRequest, code: RefusalCode) {
+    pub(super) fn handle_failure(&mut self, request: &PendingRequest, code: RefusalCode) {
         let context = &mut self.context;
         let table = &self.links;
         match request.owner {
@@ -362,6 +353,28 @@ impl Membership {
                 barrier::finish(context, poll, BarrierOutcome::Failed(code));
             }
         }
+    }
+
+    /// Starts a sync with a member unless one is already running, returning `true` if it did.
+    pub(crate) fn start_sync(&mut self, with: &MemberId) -> bool {
+        let owner = RequestOwner::Sync;
+        let is_running = self.requests.peers(owner).any(|peer| peer == with);
+        // The origin is always set once we've met another member.
+        let Some(origin) = self.cluster.origin().filter(|_| !is_running) else {
+            return false;
+        };
+        let view = self.context.swim.view().hash();
+        let request = Request::Sync { view, origin };
+        let deadline = self.context.deadline();
+        self.requests.start(
+            &mut self.context,
+            &mut self.links,
+            with,
+            owner,
+            request,
+            deadline,
+        );
+        true
     }
 
     /// Sends corrections for records that turned out to be stale once their identities arrived.

@@ -3,9 +3,10 @@
 
 use std::net::SocketAddr;
 
+use super::Membership;
 use crate::discovery::DiscoveryStep;
+use crate::interface::{ContactPoint, MembershipOutput};
 use crate::join::{ContactSide, JoinerSide};
-use crate::{ContactPoint, Membership, MembershipOutput};
 
 impl Membership {
     pub(crate) const fn as_joiner(&mut self) -> JoinerSide<'_> {
@@ -45,7 +46,7 @@ impl Membership {
     }
 
     /// Handles a contact point's resolved addresses, joining through one if an attempt is due.
-    pub(crate) fn handle_contact_addrs(&mut self, point: &ContactPoint, addrs: &[SocketAddr]) {
+    pub(super) fn handle_contact_addrs(&mut self, point: &ContactPoint, addrs: &[SocketAddr]) {
         if self.discovery.has_removed(point) {
             return;
         }

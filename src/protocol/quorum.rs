@@ -35,10 +35,10 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use crate::context::MembershipContext;
+use crate::interface::LinkId;
 use crate::links::LinkTable;
 use crate::requests::{RequestOwner, Requests};
 use crate::wire::frame::{Frame, Request};
-use crate::{LinkId, Membership};
 use phalanx_common::{RefusalCode, Timestamp};
 use phalanx_gossip::member::{Generation, MemberId, MemberState};
 
@@ -380,14 +380,6 @@ impl QuorumTracker {
 
 fn is_recent(now: Timestamp, sent_at: Timestamp) -> bool {
     now < sent_at + ACK_AGE_MAX
-}
-
-impl Membership {
-    /// Returns the quorum tracker.
-    #[must_use]
-    pub const fn quorum(&self) -> &QuorumTracker {
-        &self.quorum
-    }
 }
 
 #[cfg(test)]

@@ -7,7 +7,7 @@ use std::{slice, vec};
 
 use serde::Serialize;
 
-use crate::Membership;
+use crate::membership::Membership;
 use phalanx_gossip::member::{Generation, Lifecycle, MemberId, Metadata, Role};
 use phalanx_gossip::swim::Member;
 use phalanx_gossip::wire::hash::short_hash;

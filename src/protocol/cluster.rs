@@ -11,10 +11,9 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use crate::PeerInfo;
 use crate::context::MembershipContext;
 use crate::identities::MemberCertificates;
-use crate::interface::Event;
+use crate::interface::{Event, PeerInfo};
 use crate::wire::origin::{ClusterInfo, ClusterOrigin};
 use phalanx_common::Timestamp;
 use phalanx_gossip::member::MemberId;
