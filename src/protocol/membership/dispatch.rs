@@ -3,19 +3,14 @@
 use super::Membership;
 use crate::discovery::ViewProgress;
 use crate::identities::RenewalStep;
-use crate::interface::{BarrierOutcome, Event, MembershipOutput};
+use crate::interface::{Event, MembershipOutput};
 use crate::join::JoinProgress;
 use crate::links::LinkClosure;
-use crate::replication::barrier;
-use crate::replication::metadata::MissCause;
-use crate::requests::{PendingRequest, RequestEvent, RequestOwner};
+use crate::requests::RequestOwner;
 use crate::sync::SYNCS_MAX;
 use crate::wire::frame::{Frame, Request};
-use phalanx_common::RefusalCode;
 use phalanx_gossip::member::{Generation, MemberId};
-use phalanx_gossip::swim::{
-    self, DeathCause, FallbackProbeOutcome, PortState, SwimEvent, SyncReason,
-};
+use phalanx_gossip::swim::{self, DeathCause, PortState, SwimEvent, SyncReason};
 
 impl Membership {
     /// Processes the effects of the last input or command until no work is left.
@@ -280,25 +275,6 @@ impl Membership {
 
 // Operations that span several components.
 impl Membership {
-    fn handle_request_event(&mut self, event: RequestEvent) {
-        match event {
-            RequestEvent::Delayed(request) => match request.owner {
-                RequestOwner::Identities => self
-                    .identities
-                    .handle_fetch_delayed(&mut self.context, &request),
-                RequestOwner::Metadata => self.metadata.handle_miss(
-                    &mut self.context,
-                    &self.links,
-                    &request,
-                    MissCause::NoReply,
-                ),
-                // Other requests can't be redirected to a different member.
-                _ => {}
-            },
-            RequestEvent::Failed(request, code) => self.handle_failure(&request, code),
-        }
-    }
-
     /// Completes a leave by writing our `left` record to every connection that is still open.
     ///
     /// Members disconnect when they learn of the leave, so the remaining ones may have missed it,
@@ -322,37 +298,6 @@ impl Membership {
         self.datagrams.forget(id);
         self.metadata.forget(id);
         self.quorum.forget(id);
-    }
-
-    /// Notifies a request's owner that it has failed.
-    pub(super) fn handle_failure(&mut self, request: &PendingRequest, code: RefusalCode) {
-        let context = &mut self.context;
-        let table = &self.links;
-        match request.owner {
-            RequestOwner::Probe(probe) => {
-                // A refusal shows that the member is up, unless we know another node has taken over
-                // its address.
-                let is_up = matches!(code, RefusalCode::Busy | RefusalCode::JoinFirst)
-                    && !table.is_address_reused(&request.peer);
-                let outcome = if is_up {
-                    FallbackProbeOutcome::Refused
-                } else {
-                    FallbackProbeOutcome::Failed
-                };
-                context.swim.handle_fallback(context.now, probe, outcome);
-            }
-            RequestOwner::Quorum { .. } => self.quorum.handle_failure(&request.peer, code),
-            RequestOwner::Sync => self.syncs.handle_failure(context, request),
-            RequestOwner::Identities => self.identities.handle_fetch_ended(context, request),
-            RequestOwner::Metadata => {
-                self.metadata
-                    .handle_miss(context, table, request, MissCause::NoReply)
-            }
-            RequestOwner::Connectivity => self.connectivity.handle_outcome(request.id, Err(code)),
-            RequestOwner::Barrier(poll) => {
-                barrier::finish(context, poll, BarrierOutcome::Failed(code));
-            }
-        }
     }
 
     /// Starts a sync with a member unless one is already running, returning `true` if it did.

@@ -3,16 +3,14 @@
 use std::sync::Arc;
 
 use super::Membership;
-use crate::interface::{BarrierOutcome, LinkId};
+use crate::interface::LinkId;
 use crate::links::LinkClosure;
 use crate::replication::barrier::{self, PropagationBarrier};
-use crate::replication::metadata::MissCause;
-use crate::requests::{PendingRequest, ProtocolViolation, ReplyTo, RequestOwner};
+use crate::requests::{ProtocolViolation, ReplyTo};
 use crate::sync::{self, SyncCorrections};
 use crate::wire::frame::{Frame, Reply, Request};
-use phalanx_common::RefusalCode;
 use phalanx_gossip::member::{Generation, MemberId};
-use phalanx_gossip::swim::{Channel, FallbackProbeOutcome, GossipBodyError};
+use phalanx_gossip::swim::{Channel, GossipBodyError};
 use phalanx_gossip::wire::message::GossipBody;
 use phalanx_gossip::wire::sync::SyncPageEntry;
 
@@ -130,104 +128,8 @@ impl Membership {
         Ok(())
     }
 
-    /// Delivers part of a reply to the request's owner.
-    fn handle_reply(
-        &mut self,
-        link: LinkId,
-        id: u64,
-        reply: Reply,
-        last: bool,
-    ) -> Result<(), ProtocolViolation> {
-        let context = &mut self.context;
-        let (requests, links) = (&mut self.requests, &mut self.links);
-        let Some(request) = &requests.receive(context, link, id, &reply, last)? else {
-            return Ok(());
-        };
-        let ends_sync = last && matches!(reply, Reply::Same | Reply::Members(_));
-        let result = match reply {
-            Reply::Ack { view } => {
-                self.handle_ack(request, view);
-                Ok(())
-            }
-            Reply::Same => Ok(()),
-            Reply::Unsupported => {
-                self.handle_failure(request, RefusalCode::ProtocolMismatch);
-                return Ok(());
-            }
-            Reply::Digest(entries) => {
-                let digest = self.syncs.receive_digest(request.id, entries, last);
-                if let Ok(Some(digest)) = &digest {
-                    sync::exchange_entries(context, requests, links, link, digest);
-                }
-                digest.map(drop)
-            }
-            Reply::Members(entries) => self.merge_page(link, &request.peer, entries),
-            Reply::Identities(entries) => {
-                self.identities.receive_fetched(context, request, entries)
-            }
-            Reply::Metadata(deltas) => {
-                self.metadata
-                    .receive(context, links, &mut self.identities, request, &deltas)
-            }
-            Reply::PeerChecks { failure, checks } => {
-                self.connectivity
-                    .handle_outcome(request.id, Ok(failure.map_or(Ok(checks), Err)));
-                Ok(())
-            }
-            Reply::BarrierStatus {
-                is_confirmed,
-                has_messages,
-                members,
-            } => {
-                let RequestOwner::Barrier(poll) = request.owner else {
-                    unreachable!("only a barrier request accepts this reply");
-                };
-                if !is_confirmed || !barrier::knows_all(&context.swim, &members) {
-                    requests.cancel(request.id);
-                    barrier::finish(context, poll, BarrierOutcome::Pending);
-                } else if last {
-                    barrier::finish(context, poll, BarrierOutcome::Confirmed { has_messages });
-                }
-                Ok(())
-            }
-        };
-        match request.owner {
-            // If an intermediate part is invalid, closing the connection will fail the request.
-            _ if !last => {}
-            _ if result.is_err() => self.handle_failure(request, RefusalCode::ProtocolViolation),
-            RequestOwner::Sync if ends_sync => self.syncs.handle_done(request.id),
-            RequestOwner::Identities => self
-                .identities
-                .handle_fetch_ended(&mut self.context, request),
-            RequestOwner::Metadata => self.metadata.handle_miss(
-                &mut self.context,
-                &self.links,
-                request,
-                MissCause::NotInReply,
-            ),
-            _ => {}
-        }
-        result
-    }
-
-    fn handle_ack(&mut self, request: &PendingRequest, view: u64) {
-        let context = &mut self.context;
-        match request.owner {
-            RequestOwner::Probe(probe) => {
-                let outcome = FallbackProbeOutcome::Acked { view };
-                context.swim.handle_fallback(context.now, probe, outcome);
-            }
-            RequestOwner::Quorum { sent_at } if context.is_live(&request.peer) => {
-                self.quorum.handle_ack(&request.peer, sent_at);
-            }
-            // A voter we thought was dead has answered. Sync with it so that each side can refute
-            // its own death.
-            _ => drop(self.start_sync(&request.peer)),
-        }
-    }
-
     /// Merges a page of another member's view, sending back corrections for stale entries.
-    fn merge_page(
+    pub(super) fn merge_page(
         &mut self,
         link: LinkId,
         from: &MemberId,

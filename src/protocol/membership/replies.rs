@@ -1,0 +1,258 @@
+//! Tells each request's owner about its reply, delay or failure.
+//!
+//! Every [`RequestOwner`] has one function here, which handles everything that can happen to its
+//! requests. [`Request::accepts`](crate::wire::frame::Request::accepts) has already checked that a
+//! reply is of the kind that was asked for.
+
+use super::Membership;
+use crate::interface::{BarrierOutcome, LinkId};
+use crate::replication::barrier;
+use crate::replication::metadata::MissCause;
+use crate::requests::{PendingRequest, ProtocolViolation, RequestEvent, RequestOwner};
+use crate::sync;
+use crate::wire::frame::Reply;
+use phalanx_common::{RefusalCode, Timestamp};
+use phalanx_gossip::swim::FallbackProbeOutcome;
+
+/// What has happened to a request.
+enum Progress {
+    /// Part of the reply has arrived on `link`.
+    Replied {
+        reply: Reply,
+        last: bool,
+        link: LinkId,
+    },
+    /// The request is slow but still in flight. This only matters to owners that could ask another
+    /// member instead.
+    Delayed,
+    Failed(RefusalCode),
+}
+
+impl Membership {
+    /// Delivers part of a reply to the request's owner.
+    pub(super) fn handle_reply(
+        &mut self,
+        link: LinkId,
+        id: u64,
+        reply: Reply,
+        last: bool,
+    ) -> Result<(), ProtocolViolation> {
+        let requests = &mut self.requests;
+        let Some(request) = requests.receive(&self.context, link, id, &reply, last)? else {
+            return Ok(());
+        };
+        let progress = match reply {
+            Reply::Unsupported => Progress::Failed(RefusalCode::ProtocolMismatch),
+            reply => Progress::Replied { reply, last, link },
+        };
+        let result = self.notify_owner(&request, progress);
+        // An invalid part closes the connection, which fails the requests pending on it. After its
+        // last part, this request is no longer among them.
+        if result.is_err() && last {
+            self.notify_owner(&request, Progress::Failed(RefusalCode::ProtocolViolation))?;
+        }
+        result
+    }
+
+    /// Reports a delay or failure to the request's owner.
+    pub(super) fn handle_request_event(&mut self, event: RequestEvent) {
+        let (request, progress) = match event {
+            RequestEvent::Delayed(request) => (request, Progress::Delayed),
+            RequestEvent::Failed(request, code) => (request, Progress::Failed(code)),
+        };
+        let result = self.notify_owner(&request, progress);
+        debug_assert!(result.is_ok(), "only a reply can violate the protocol");
+    }
+
+    fn notify_owner(
+        &mut self,
+        request: &PendingRequest,
+        progress: Progress,
+    ) -> Result<(), ProtocolViolation> {
+        match request.owner {
+            RequestOwner::Probe(probe) => self.notify_probe(request, probe, progress),
+            RequestOwner::Quorum { sent_at } => self.notify_quorum(request, sent_at, progress),
+            RequestOwner::Sync => self.notify_sync(request, progress),
+            RequestOwner::Identities => self.notify_identities(request, progress),
+            RequestOwner::Metadata => self.notify_metadata(request, progress),
+            RequestOwner::Connectivity => self.notify_connectivity(request, progress),
+            RequestOwner::Barrier(poll) => self.notify_barrier(request, poll, progress),
+        }
+    }
+
+    fn notify_probe(
+        &mut self,
+        request: &PendingRequest,
+        probe: u64,
+        progress: Progress,
+    ) -> Result<(), ProtocolViolation> {
+        let outcome = match progress {
+            Progress::Replied { reply, .. } => {
+                let Reply::Ack { view } = reply else {
+                    return Err(ProtocolViolation);
+                };
+                FallbackProbeOutcome::Acked { view }
+            }
+            Progress::Delayed => return Ok(()),
+            // A refusal shows that the member is up, unless we know another node has taken over its
+            // address.
+            Progress::Failed(RefusalCode::Busy | RefusalCode::JoinFirst)
+                if !self.links.is_address_reused(&request.peer) =>
+            {
+                FallbackProbeOutcome::Refused
+            }
+            Progress::Failed(_) => FallbackProbeOutcome::Failed,
+        };
+        let context = &mut self.context;
+        context.swim.handle_fallback(context.now, probe, outcome);
+        Ok(())
+    }
+
+    fn notify_quorum(
+        &mut self,
+        request: &PendingRequest,
+        sent_at: Timestamp,
+        progress: Progress,
+    ) -> Result<(), ProtocolViolation> {
+        let voter = &request.peer;
+        match progress {
+            Progress::Replied { reply, .. } => {
+                let Reply::Ack { .. } = reply else {
+                    return Err(ProtocolViolation);
+                };
+                if self.context.is_live(voter) {
+                    self.quorum.handle_ack(voter, sent_at);
+                } else {
+                    // A voter we thought was dead has answered. Sync with it so that each side can
+                    // refute its own death.
+                    self.start_sync(voter);
+                }
+            }
+            Progress::Delayed => {}
+            Progress::Failed(code) => self.quorum.handle_failure(voter, code),
+        }
+        Ok(())
+    }
+
+    fn notify_sync(
+        &mut self,
+        request: &PendingRequest,
+        progress: Progress,
+    ) -> Result<(), ProtocolViolation> {
+        match progress {
+            Progress::Replied { reply, last, link } => match reply {
+                Reply::Same => self.syncs.handle_done(request.id),
+                Reply::Digest(entries) => {
+                    if let Some(digest) = self.syncs.receive_digest(request.id, entries, last)? {
+                        let (requests, links) = (&mut self.requests, &mut self.links);
+                        sync::exchange_entries(&mut self.context, requests, links, link, &digest);
+                    }
+                }
+                Reply::Members(entries) => {
+                    self.merge_page(link, &request.peer, entries)?;
+                    if last {
+                        self.syncs.handle_done(request.id);
+                    }
+                }
+                _ => return Err(ProtocolViolation),
+            },
+            Progress::Delayed => {}
+            Progress::Failed(_) => self.syncs.handle_failure(&mut self.context, request),
+        }
+        Ok(())
+    }
+
+    fn notify_identities(
+        &mut self,
+        request: &PendingRequest,
+        progress: Progress,
+    ) -> Result<(), ProtocolViolation> {
+        let (context, identities) = (&mut self.context, &mut self.identities);
+        match progress {
+            Progress::Replied { reply, last, .. } => {
+                let Reply::Identities(entries) = reply else {
+                    return Err(ProtocolViolation);
+                };
+                identities.receive_fetched(context, request, entries)?;
+                if last {
+                    identities.handle_fetch_ended(context, request);
+                }
+            }
+            Progress::Delayed => identities.handle_fetch_delayed(context, request),
+            Progress::Failed(_) => identities.handle_fetch_ended(context, request),
+        }
+        Ok(())
+    }
+
+    fn notify_metadata(
+        &mut self,
+        request: &PendingRequest,
+        progress: Progress,
+    ) -> Result<(), ProtocolViolation> {
+        let (context, links, metadata) = (&mut self.context, &self.links, &mut self.metadata);
+        match progress {
+            Progress::Replied { reply, last, .. } => {
+                let Reply::Metadata(deltas) = reply else {
+                    return Err(ProtocolViolation);
+                };
+                metadata.receive(context, links, &mut self.identities, request, &deltas)?;
+                if last {
+                    metadata.handle_miss(context, links, request, MissCause::NotInReply);
+                }
+            }
+            Progress::Delayed | Progress::Failed(_) => {
+                metadata.handle_miss(context, links, request, MissCause::NoReply);
+            }
+        }
+        Ok(())
+    }
+
+    fn notify_connectivity(
+        &mut self,
+        request: &PendingRequest,
+        progress: Progress,
+    ) -> Result<(), ProtocolViolation> {
+        match progress {
+            Progress::Replied { reply, .. } => {
+                let Reply::PeerChecks { failure, checks } = reply else {
+                    return Err(ProtocolViolation);
+                };
+                let report = failure.map_or(Ok(checks), Err);
+                self.connectivity.handle_outcome(request.id, Ok(report));
+            }
+            Progress::Delayed => {}
+            Progress::Failed(code) => self.connectivity.handle_outcome(request.id, Err(code)),
+        }
+        Ok(())
+    }
+
+    fn notify_barrier(
+        &mut self,
+        request: &PendingRequest,
+        poll: u64,
+        progress: Progress,
+    ) -> Result<(), ProtocolViolation> {
+        let context = &mut self.context;
+        match progress {
+            Progress::Replied { reply, last, .. } => {
+                let Reply::BarrierStatus {
+                    is_confirmed,
+                    has_messages,
+                    members,
+                } = reply
+                else {
+                    return Err(ProtocolViolation);
+                };
+                if !is_confirmed || !barrier::knows_all(&context.swim, &members) {
+                    self.requests.cancel(request.id);
+                    barrier::finish(context, poll, BarrierOutcome::Pending);
+                } else if last {
+                    barrier::finish(context, poll, BarrierOutcome::Confirmed { has_messages });
+                }
+            }
+            Progress::Delayed => {}
+            Progress::Failed(code) => barrier::finish(context, poll, BarrierOutcome::Failed(code)),
+        }
+        Ok(())
+    }
+}
