@@ -1,8 +1,11 @@
 //! Human-readable explanations and remedies for refusal codes.
 //!
+//! They live in the same crate as [`RefusalCode`], where it can be matched exhaustively, so a new
+//! code won't compile without its advice.
+//!
 //! The same wording is shown on both ends of a connection, so it must never say "this node".
 
-use phalanx_common::RefusalCode;
+use crate::RefusalCode;
 
 /// An explanation of a refusal code and how to fix it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -55,8 +58,7 @@ const CLOCK: Option<&str> = Some("date -u");
 const DATES: Option<&str> = Some("date -u; phalanx certs inspect CHAIN.pem");
 const CHAIN: Option<&str> = Some("phalanx certs inspect CHAIN.pem");
 
-/// Returns the meaning, remedy and diagnostic command. A test checks that only `Unspecified`
-/// reaches the last arm.
+/// Returns the meaning, remedy and diagnostic command.
 const fn row(code: RefusalCode) -> (&'static str, &'static str, Option<&'static str>) {
     match code {
         RefusalCode::SecurityMismatch => (
@@ -292,7 +294,7 @@ const fn row(code: RefusalCode) -> (&'static str, &'static str, Option<&'static 
             "no action is needed",
             None,
         ),
-        _ => (
+        RefusalCode::Unspecified => (
             "the reason is unknown to this version",
             "check the refusing node's log, or run matching versions",
             None,
