@@ -124,6 +124,12 @@ impl RevocationList {
         self.file.as_deref()
     }
 
+    /// Returns whether the list follows a file, or still holds keys from an earlier one.
+    #[must_use]
+    pub fn is_in_use(&self) -> bool {
+        self.file.is_some() || !self.keys.is_empty()
+    }
+
     /// Returns the number of revoked keys.
     #[must_use]
     pub fn key_count(&self) -> usize {
