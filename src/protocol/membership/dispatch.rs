@@ -1,7 +1,6 @@
 //! Runs the work that follows each input, and routes the failure detector's actions.
 
 use super::Membership;
-use crate::discovery::ViewProgress;
 use crate::identities::RenewalStep;
 use crate::interface::{Event, MembershipOutput};
 use crate::join::JoinProgress;
@@ -67,15 +66,12 @@ impl Membership {
         if !self.context.swim.is_idle() {
             return;
         }
-        self.discovery.update_readiness(&mut self.context, || {
-            if self.outgoing.is_receiving_view() {
-                ViewProgress::Joining
-            } else if self.identities.has_pending() || self.metadata.awaits_any() {
-                ViewProgress::Fetching
-            } else {
-                ViewProgress::Complete
-            }
-        });
+        self.discovery.update_readiness(
+            &mut self.context,
+            &self.identities,
+            &self.metadata,
+            self.outgoing.is_receiving_view(),
+        );
     }
 
     /// Brings connections, requests and joins up to date. Closed connections always go first, so no
