@@ -106,6 +106,10 @@ class Cluster:
         rollups = [Path(f"/proc/{process.pid}/smaps_rollup").read_text() for process in self.processes.values()]
         return sum(int(re.search(rf"\n{field}: +(\d+) kB", rollup)[1]) for rollup in rollups) / 1024 / len(rollups)
 
+    def open_connections(self):
+        """Returns the mean number of established TCP connections per node, whether inbound or outbound."""
+        return sum(tcp_counters(process.pid)["CurrEstab"] for process in self.processes.values()) / len(self.members)
+
     def _follow(self, observer, output, view):
         with output, open(self.logs / f"{observer}.log", "a", buffering=1) as log:
             for line in output:
@@ -138,6 +142,13 @@ def check_running(cluster):
                 f"{cluster.program.name} node {member} exited with status {process.returncode}; "
                 f"see {cluster.logs}/{member}.log"
             )
+
+
+def tcp_counters(pid):
+    """Reads the counters of a node's network namespace, in which only nodes open connections."""
+    lines = Path(f"/proc/{pid}/net/snmp").read_text().splitlines()
+    names, values = (line.split()[1:] for line in lines if line.startswith("Tcp:"))
+    return dict(zip(names, map(int, values)))
 
 
 def cpu_seconds(pid):

@@ -6,10 +6,9 @@ The observer competes with the nodes for CPU time. Nodes therefore log to files,
 import os
 import subprocess
 import time
-from pathlib import Path
 from typing import NamedTuple
 
-from cluster import CONTACT, check_running, cpu_seconds
+from cluster import CONTACT, check_running, cpu_seconds, tcp_counters
 from network import run
 from programs import Change
 from sandbox import CpuLimit
@@ -119,7 +118,7 @@ class ColdStart:
 
     def usage(self):
         cpu = sum(cpu_seconds(process.pid) - self._cpu_before[member] for member, process in self.processes.items())
-        tcp = self._tcp_counters()
+        tcp = tcp_counters(next(iter(self.processes.values())).pid)
         totals = tcp["ActiveOpens"], tcp["AttemptFails"], cpu * 1000
         return Usage(self.elapsed(), *(total / self.size for total in totals))
 
@@ -130,10 +129,3 @@ class ColdStart:
             self.views[observer].discard(member)
             if member in self.processes:
                 self.false_verdicts.add((observer, member))
-
-    def _tcp_counters(self):
-        """Reads the counters of the nodes' network namespace, in which nothing else opens connections."""
-        pid = next(iter(self.processes.values())).pid
-        lines = Path(f"/proc/{pid}/net/snmp").read_text().splitlines()
-        names, values = (line.split()[1:] for line in lines if line.startswith("Tcp:"))
-        return dict(zip(names, map(int, values)))

@@ -16,10 +16,11 @@ from programs import Change
 # Phalanx keeps opening idle connections after its views are complete, and that is part of its startup cost.
 STARTUP_SECONDS = 45
 SETTLE_SECONDS = 2
-# Close to both programs' detection time. Both survive much shorter pauses, and neither survives much longer ones.
+# Close to the time that both programs take to detect a silent host, but within Phalanx's `failureTimeout`. The frozen
+# process shows what that patience costs.
 PAUSE_SECONDS = 8
-PAUSED_NODES = 3
-LOSS_PERCENTAGES = (20, 50)
+PAUSES_PER_ROUND = 3
+LOSS_PERCENT = 50
 LOSS_SECONDS = 30
 # Deaths still count for this long after a pause or packet loss, since suspicions outlast their cause.
 AFTERMATH_SECONDS = 3
@@ -77,12 +78,11 @@ class Round:
         self.kill()
         for _ in range(2):
             self.silence("silent_host", 1)
+            self.freeze()
         self.silence("lost_rack", rack_size(len(self.members)))
-        # Phalanx extends simultaneous suspicions, so only pausing nodes together would favour it.
-        self._record_false_deaths("separate_pauses", [self.pause([member]) for member in self._pick(PAUSED_NODES)])
-        self._record_false_deaths("joint_pause", [self.pause(self._pick(PAUSED_NODES))])
-        for percent in LOSS_PERCENTAGES:
-            self._record_false_deaths(f"loss_{percent}", [self.lose_packets(percent)])
+        for member in self._pick(PAUSES_PER_ROUND):
+            self.pause(member)
+        self.lose_packets()
 
     def start_and_idle(self):
         starts, startup = {}, {}
@@ -109,6 +109,7 @@ class Round:
                 self._record(f"startup_{resource}", cluster, total - idle * uptime_minutes)
             self._record("resident_memory", cluster, cluster.memory_mib("Rss"))
             self._record("anonymous_memory", cluster, cluster.memory_mib("Anonymous"))
+            self._record("open_connections", cluster, cluster.open_connections())
 
     def change_metadata(self):
         self._settle()
@@ -137,19 +138,32 @@ class Round:
             cluster.network.heal()
             cluster.start(victims)
 
-    def pause(self, victims):
+    def freeze(self):
+        victims = self._pick(1)
         starts = self._inject(lambda cluster: cluster.signal(victims, signal.SIGSTOP))
+        self._record_detection("frozen_process", victims, starts)
+        for cluster in self.clusters:
+            cluster.kill(victims)
+            cluster.start(victims)
+
+    def pause(self, victim):
+        starts = self._inject(lambda cluster: cluster.signal([victim], signal.SIGSTOP))
         for cluster, start in starts.items():
             sleep_until(start + PAUSE_SECONDS)
-            cluster.signal(victims, signal.SIGCONT)
-        return self._verdicts_since(starts)
+            cluster.signal([victim], signal.SIGCONT)
+        for cluster, verdicts in self._verdicts_since(starts).items():
+            observers = sum(member == victim for _, member in verdicts)
+            self._record("pause_deaths", cluster, int(observers > 0))
+            self._record("pause_verdicts", cluster, observers)
 
-    def lose_packets(self, percent):
-        starts = self._inject(lambda cluster: cluster.network.lose(percent))
+    def lose_packets(self):
+        starts = self._inject(lambda cluster: cluster.network.lose(LOSS_PERCENT))
         for cluster, start in starts.items():
             sleep_until(start + LOSS_SECONDS)
             cluster.network.heal()
-        return self._verdicts_since(starts)
+        for cluster, verdicts in self._verdicts_since(starts).items():
+            self._record("loss_deaths", cluster, len({member for _, member in verdicts}))
+            self._record("loss_verdicts", cluster, len(verdicts))
 
     def _pick(self, count):
         return self.random.sample([member for member in self.members if member != CONTACT], count)
@@ -178,12 +192,6 @@ class Round:
         """Returns each cluster's death reports as (observer, member) pairs."""
         time.sleep(AFTERMATH_SECONDS)
         return {cluster: list(cluster.reports(Change.DIED, start)) for cluster, start in starts.items()}
-
-    def _record_false_deaths(self, fault, trials):
-        for cluster in self.clusters:
-            verdicts = {verdict for trial in trials for verdict in trial[cluster]}
-            self._record(f"{fault}_members", cluster, len({member for _, member in verdicts}))
-            self._record(f"{fault}_verdicts", cluster, len(verdicts))
 
     def _record(self, measurement, cluster, value):
         record(self.samples, measurement, cluster, value)

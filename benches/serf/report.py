@@ -8,16 +8,7 @@ from pathlib import Path
 from statistics import median
 from typing import NamedTuple
 
-from experiments import (
-    LOSS_PERCENTAGES,
-    LOSS_SECONDS,
-    PAUSE_SECONDS,
-    PAUSED_NODES,
-    STARTUP_SECONDS,
-    STARVED_CORES,
-    STARVED_TIMEOUT,
-    rack_size,
-)
+from experiments import LOSS_PERCENT, LOSS_SECONDS, PAUSE_SECONDS, STARVED_CORES, STARVED_TIMEOUT, rack_size
 from network import BenchmarkError
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -26,8 +17,10 @@ PROGRAMS = ("Phalanx", "Serf")
 KEY_ROWS = (
     "killed_process",
     "silent_host",
-    "separate_pauses_verdicts",
-    "loss_50_verdicts",
+    "frozen_process",
+    "pause_deaths",
+    "loss_deaths",
+    "open_connections",
     "startup_cpu",
     "startup_traffic",
     "idle_cpu",
@@ -35,7 +28,7 @@ KEY_ROWS = (
 )
 README_ROWS = (*KEY_ROWS, "starved_formation")
 # The starved start is left out, since a bar can't show a cluster that never formed.
-CHART_ROWS = (*KEY_ROWS, "lost_rack", "metadata", "idle_traffic", "anonymous_memory")
+CHART_ROWS = (*KEY_ROWS, "metadata", "idle_traffic")
 
 MARGIN, HEADER_HEIGHT, PANEL_WIDTH, PANEL_HEIGHT, BAR_WIDTH = 20, 76, 360, 76, 220
 CHART_CAPTION = "Medians and ranges, each pair on its own scale. Costs are per node. Shorter is better."
@@ -61,11 +54,29 @@ class Row(NamedTuple):
     def number(self, value):
         return f"{value:,.{self.decimals}f}"
 
-    def median(self, samples):
+    def bar(self, samples):
+        """Returns the start of the range, the length of the bar and the end of the range."""
+        return min(samples), median(samples), max(samples)
+
+    def headline(self, samples):
         return f"{self.number(median(samples))} {self.unit}".strip()
 
     def summary(self, samples):
-        return f"{self.median(samples)} ({self.number(min(samples))}–{self.number(max(samples))})"
+        low, high = self.number(min(samples)), self.number(max(samples))
+        return self.headline(samples) + ("" if low == high else f" ({low}–{high})")
+
+
+class CountRow(Row):
+    """A row that counts the trials in which something happened, from samples of 0 or 1."""
+
+    def bar(self, samples):
+        return (sum(samples),) * 3
+
+    def headline(self, samples):
+        return f"{sum(samples)} of {len(samples)}"
+
+    def summary(self, samples):
+        return self.headline(samples)
 
 
 class StarvedRow(Row):
@@ -81,38 +92,28 @@ class StarvedRow(Row):
 
 
 def sections(nodes):
-    faults = {
-        "separate_pauses": f"{PAUSED_NODES} separate {PAUSE_SECONDS} s pauses",
-        "joint_pause": f"{PAUSED_NODES} simultaneous {PAUSE_SECONDS} s pauses",
-        **{f"loss_{percent}": f"{percent} % packet loss for {LOSS_SECONDS} s" for percent in LOSS_PERCENTAGES},
-    }
     return {
         "time until every node knows": [
             Row("killed_process", "detecting a killed process", "s", 2),
             Row("silent_host", "detecting a silent host", "s", 1),
+            Row("frozen_process", "detecting a frozen process", "s", 1),
             Row("lost_rack", f"detecting a lost rack of {rack_size(nodes)} hosts", "s", 1),
             Row("metadata", "spreading a metadata change", "s", 2),
             Row("formation", "forming the cluster, after the last start", "s", 2),
+            StarvedRow("starved_formation", f"forming while sharing {STARVED_CORES} cores", "s", 0),
         ],
         "mistakes": [
-            *(Row(f"{fault}_members", f"false deaths, {label}", "", 0) for fault, label in faults.items()),
-            *(Row(f"{fault}_verdicts", f"false verdicts, {label}", "", 0) for fault, label in faults.items()),
-        ],
-        "starved start": [
-            StarvedRow("starved_formation", f"forming while sharing {STARVED_CORES} cores", "s", 0),
-            Row("starved_cpu", "CPU time per node, until formed or timed out", "ms", 0),
-            Row("starved_dials", "TCP dials per node, until formed or timed out", "", 0),
-            Row("starved_false_deaths", "false deaths, until formed or timed out", "", 0),
+            CountRow("pause_deaths", f"members declared dead when paused for {PAUSE_SECONDS} s", "", 0),
+            Row("pause_verdicts", "nodes making that mistake, per pause", "", 0),
+            Row("loss_deaths", f"false deaths in {LOSS_SECONDS} s of {LOSS_PERCENT} % packet loss", "", 0),
         ],
         "cost per node": [
-            Row("initial_cpu", f"CPU time in the first {STARTUP_SECONDS} s", "ms", 0),
-            Row("initial_traffic", f"traffic in the first {STARTUP_SECONDS} s", "kB", 0),
+            Row("open_connections", "open connections", "", 0),
             Row("startup_cpu", "startup CPU time, above idle", "ms", 0),
             Row("startup_traffic", "startup traffic, above idle", "kB", 0),
             Row("idle_cpu", "CPU time per idle minute", "ms", 0),
             Row("idle_traffic", "traffic per idle minute", "kB", 1),
             Row("resident_memory", "resident memory", "MiB", 1),
-            Row("anonymous_memory", "resident memory, excluding mapped files", "MiB", 1),
         ],
     }
 
@@ -174,14 +175,15 @@ def chart(results):
 
 def panel(row, samples):
     left = 60
-    scale = BAR_WIDTH / (max(map(max, samples.values())) or 1)
+    bars = {program: row.bar(samples[program]) for program in PROGRAMS}
+    scale = BAR_WIDTH / (max(map(max, bars.values())) or 1)
     yield f'<text class="title" y="12">{row.label[0].upper()}{row.label[1:]}</text>'
     for program, top in zip(PROGRAMS, (21, 41)):
-        low, middle, high = (statistic(samples[program]) * scale for statistic in (min, median, max))
+        low, middle, high = (value * scale for value in bars[program])
         yield f'<text y="{top + 13}">{program}</text>'
         yield f'<rect class="{program}" x="{left}" y="{top}" width="{middle:.1f}" height="16"/>'
         yield f'<path d="M{left + low:.1f} {top + 4}v8m0 -4H{left + high:.1f}m0 -4v8"/>'
-        yield f'<text x="{left + high + 7:.1f}" y="{top + 13}">{row.median(samples[program])}</text>'
+        yield f'<text x="{left + high + 7:.1f}" y="{top + 13}">{row.headline(samples[program])}</text>'
 
 
 def replace_section(path, content):
