@@ -5,8 +5,10 @@
     sudo benches/serf/compare.py target/dist/phalanx
 
 Measures the dist build, which is the one that the book deploys. Requires root, two cores, cgroup CPU limits and the
-serf, nftables and iproute2 packages, and takes 15 to 20 minutes. The machine should be otherwise idle. See
+serf, nftables and iproute2 packages, and takes about 16 minutes. The machine should be otherwise idle. See
 docs/explanation/measured-results.md for the method.
+
+Samples are saved after every round, so a run that fails or is interrupted can be continued with --resume.
 """
 
 import argparse
@@ -18,6 +20,7 @@ import shutil
 import sys
 import tempfile
 import time
+from contextlib import contextmanager
 from pathlib import Path
 
 import report
@@ -36,7 +39,8 @@ def main():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("binary", type=Path, help="dist build of phalanx")
     parser.add_argument("--commit", help="commit that the binary was built from (default: the current checkout)")
-    parser.add_argument("--short", action="store_true", help="run one round with ten nodes, and save nothing")
+    parser.add_argument("--short", action="store_true", help="run one round with ten nodes, and only print the tables")
+    parser.add_argument("--resume", type=Path, metavar="FILE", help="samples saved by an unfinished run of this binary")
     args = parser.parse_args()
     if not all(map(shutil.which, [Serf.binary, "nft", "ip"])):
         raise BenchmarkError("serf, nft or ip is missing; run `apt install serf nftables iproute2`")
@@ -51,12 +55,22 @@ def main():
     isolate()
 
     nodes, rounds = (10, 1) if args.short else (NODES, ROUNDS)
-    results = describe_setup(binary, args.commit) | measure(binary, nodes, rounds)
+    if args.resume:
+        results = json.loads(args.resume.read_text())
+        if results["nodes"] != nodes:
+            raise BenchmarkError(f"{args.resume} was measured with {results['nodes']} nodes, but this run uses {nodes}")
+    else:
+        progress = {"rounds": 0, "seconds": 0, "idle_seconds": 0, "samples": {}}
+        results = describe_setup(binary, args.commit) | {"nodes": nodes} | progress
+    # The directory is left behind after a failure, because it holds the logs and the samples so far.
+    directory = Path(tempfile.mkdtemp(prefix="phalanx-serf-"))
+    measure(binary, rounds, results, directory)
     if args.short:
         print(report.book_tables(results))
     else:
-        report.RESULTS.write_text(json.dumps(results, indent=2) + "\n")
+        save(results, report.RESULTS)
         report.main()
+    shutil.rmtree(directory)
 
 
 def describe_setup(binary, commit):
@@ -81,32 +95,45 @@ def describe_setup(binary, commit):
     }
 
 
-def measure(binary, nodes, rounds):
-    # The directory is left behind after a failure, because errors refer to its logs.
-    directory = Path(tempfile.mkdtemp(prefix="phalanx-serf-"))
+def measure(binary, rounds, results, directory):
+    """Adds the starved starts and rounds that `results` still lacks."""
+    nodes, samples = results["nodes"], results["samples"]
     programs = [Phalanx(binary, nodes, directory / "certs"), Serf()]
-    samples = {}
-    start, idle_before = time.monotonic(), idle_seconds()
-    print("starved starts", flush=True)
-    starved = [
-        ColdStart(program, nodes, directory / f"{program.name}-starved-{number}", STARVED_CORES)
-        for number in range(1, rounds + 1)
-        for program in programs
-    ]
-    start_starved(starved, samples)
-    for cluster in starved:
-        cluster.close()
-    for number in range(1, rounds + 1):
-        print(f"round {number} of {rounds}", flush=True)
-        clusters = [Cluster(program, nodes, directory / f"{program.name}-{number}") for program in programs]
-        Round(clusters, samples, seed=number).run()
+    if not samples:
+        with stage("starved starts", results, directory):
+            clusters = [
+                ColdStart(program, nodes, directory / f"{program.name}-starved-{number}", STARVED_CORES)
+                for number in range(1, rounds + 1)
+                for program in programs
+            ]
+            start_starved(clusters, samples)
         for cluster in clusters:
             cluster.close()
-        programs.reverse()
-    seconds = time.monotonic() - start
-    busy = 1 - (idle_seconds() - idle_before) / seconds
-    shutil.rmtree(directory)
-    return {"nodes": nodes, "seconds": round(seconds), "busy_percent": round(100 * busy), "samples": samples}
+    for number in range(results["rounds"] + 1, rounds + 1):
+        with stage(f"round {number} of {rounds}", results, directory):
+            order = programs if number % 2 else reversed(programs)
+            clusters = [Cluster(program, nodes, directory / f"{program.name}-{number}") for program in order]
+            Round(clusters, samples, seed=number).run()
+            results["rounds"] = number
+        for cluster in clusters:
+            cluster.close()
+
+
+@contextmanager
+def stage(title, results, directory):
+    """Times one part of the run, and saves the results if it completes."""
+    print(title, flush=True)
+    start, idle_before = time.monotonic(), idle_seconds()
+    yield
+    results["seconds"] += round(time.monotonic() - start)
+    results["idle_seconds"] += round(idle_seconds() - idle_before)
+    path = directory / "results.json"
+    save(results, path)
+    print(f"saved; to continue from here, pass --resume {path}", flush=True)
+
+
+def save(results, path):
+    path.write_text(json.dumps(results, indent=2) + "\n")
 
 
 def idle_seconds():

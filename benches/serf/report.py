@@ -134,11 +134,12 @@ def cells(results, row):
 
 def book_tables(results):
     versions, machine = results["versions"], results["machine"]
+    busy_percent = 100 * (1 - results["idle_seconds"] / results["seconds"])
     setup = (
         f"Measured on {results['date']} with {results['nodes']} nodes each of Phalanx {versions['Phalanx']} "
         f"(`dist` build of commit {results['commit']}) and Serf {versions['Serf']} (memberlist "
         f"{versions['memberlist']}). The machine ran Linux {machine['kernel']} on {machine['cores']} cores "
-        f"({machine['cpu']}) with {machine['memory_gib']} GiB of memory, and was {results['busy_percent']} % busy "
+        f"({machine['cpu']}) with {machine['memory_gib']} GiB of memory, and was {busy_percent:.0f} % busy "
         f"during the {results['seconds'] / 60:.0f}-minute run."
     )
     counts = {measurement: str(len(samples["Phalanx"])) for measurement, samples in results["samples"].items()}
