@@ -6,7 +6,10 @@
     sudo benches/serf/start.py target/dist/phalanx --nodes 200 --contacts all --watch
 
 Requires root and iproute2, and takes at least a minute per run. Exits with 1 if a cluster fails to form, a node exits
-or a kill goes unnoticed. See docs/explanation/measured-results.md for the method.
+or a kill goes unnoticed.
+
+Each node has its own certificate and loopback address. The cluster has formed once every node's log shows all the
+other nodes as live. Dials are TCP connection attempts, including those refused by a peer that isn't listening yet.
 """
 
 import argparse

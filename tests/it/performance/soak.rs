@@ -1,6 +1,5 @@
 //! A soak test that sends mixed traffic between members while repeatedly killing and restarting
-//! them. It can run for as long as you like, as described in
-//! `docs/explanation/measured-results.md`.
+//! them. It runs for a minute unless `PHALANX_SOAK_SECONDS` sets another duration.
 //!
 //! All members run in this process, so the test can detect any file descriptors or memory that they
 //! leak.

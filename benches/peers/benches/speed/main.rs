@@ -6,7 +6,17 @@
 //! Phalanx is measured through the public API of two nodes. The baseline is either the same kind of
 //! socket without Phalanx, or gRPC on top of it. Both run over loopback in the same process and
 //! runtime, with the same certificates, cipher suite and read and write sizes, and they take turns
-//! within each round. See `docs/explanation/measured-results.md` for how to read the output.
+//! within each round.
+//!
+//! Each line of the summary divides Phalanx's result by the baseline's, and gives the median ratio
+//! followed by the 10th and 90th percentiles:
+//!
+//! * `bulk` compares one stream's throughput with a bare connection's. The `of-plain` lines compare
+//!   TLS with plaintext instead.
+//! * `request-N` sends N-byte requests, one or 64 at a time. The baseline is bare TLS, or tonic on
+//!   one connection in the `grpc` lines.
+//! * `mixed` compares the 99th-percentile request latency with and without a concurrent stream.
+//! * `slow-streams` compares the median request latency with and without 32 slowly read streams.
 
 mod bulk;
 mod grpc;

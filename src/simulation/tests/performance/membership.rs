@@ -57,7 +57,7 @@ fn mass_join(count: u32, seed: u64) -> Duration {
 /// limits.
 type PerformanceCheck = (&'static str, fn() -> String);
 
-/// The rows of the first table in `docs/explanation/measured-results.md`.
+/// The rows of the convergence table in `docs/explanation/measured-results.md`.
 const MEASUREMENTS: [PerformanceCheck; 5] = [
     (
         "100 nodes join through one contact point within 1 s",

@@ -1,7 +1,6 @@
 //! Checks that our state machine reproduces the results in the SWIM paper.
 //!
-//! These are shortened versions of `cargo bench --bench papers`, whose full results are in
-//! `docs/explanation/measured-results.md`.
+//! These are shortened versions of `cargo bench --bench papers -- swim`.
 
 #[path = "../../../../benches/papers/swim.rs"]
 mod swim;

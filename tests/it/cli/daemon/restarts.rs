@@ -11,8 +11,7 @@ use crate::cli::fixture::{
 };
 use crate::support::wait_until;
 
-/// The variable that sets the number of runs. The figures in `docs/explanation/measured-results.md`
-/// use 10.
+/// The variable that sets the number of runs.
 const RUNS: &str = "PHALANX_KILL_RUNS";
 
 #[test]
