@@ -54,7 +54,7 @@ impl SwimExperimentSetup {
         config.suspect_probes =
             NonZeroUsize::new(self.relays + 1).expect("the count should be nonzero");
         config.suspicion_confirmations = 0;
-        config.suspicion_floor = self.suspicion.min(PERIOD);
+        config.suspicion_floor = Some(self.suspicion.min(PERIOD));
         config.sync_interval = NEVER;
         config.tombstone_ttl = NEVER;
         config

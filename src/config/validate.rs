@@ -1,5 +1,7 @@
 //! Validation that involves more than one setting.
 
+use std::time::Duration;
+
 use super::assemble;
 use super::schema::{Setting, SettingSpec, table};
 use super::settings::ResolvedSettings;
@@ -8,7 +10,9 @@ use crate::diagnostic::{Diagnostic, Diagnostics};
 use crate::source::origin::SettingSource;
 use crate::value::contact_point::ContactScheme;
 use crate::value::kind::is_wildcard;
+use crate::value::parse::format_duration;
 use phalanx_gossip::member::{MemberId, Role};
+use phalanx_gossip::swim::{SwimConfig, SwimConfigError};
 use phalanx_node::transport::Transport;
 use phalanx_node::{JoinTokenSource, NodeConfig};
 use phalanx_protocol::VOTERS_MAX;
@@ -57,7 +61,9 @@ pub(super) fn build_config(
     validator.contact_points(&mut node);
     validator.other_access_control(&node);
     validator.metadata(&mut node);
-    validator.intervals(&node);
+    validator.heartbeats();
+    validator.suspicion_floor(&node.membership);
+    validator.overridden_timings(&node.membership);
     if node.require_tls {
         validator.credentials();
     } else {
@@ -92,6 +98,12 @@ impl<'a> ConfigValidator<'a> {
     fn warning(&mut self, setting: &Setting, text: impl Into<String>, remedy: &str) {
         let warning = Diagnostic::new(Some(setting.key), &setting.source, text, remedy);
         self.diagnostics.warnings.push(warning);
+    }
+
+    /// Returns whether an error has already been reported for a setting.
+    fn is_invalid(&self, row: &SettingSpec) -> bool {
+        let mut errors = self.diagnostics.errors.iter();
+        errors.any(|error| error.setting.is_some_and(|key| key.is(row)))
     }
 
     fn exclusive_settings(&mut self) {
@@ -288,7 +300,7 @@ impl<'a> ConfigValidator<'a> {
         }
     }
 
-    fn intervals(&mut self, node: &NodeConfig) {
+    fn heartbeats(&mut self) {
         if self.settings.get(&table::HEARTBEAT_TIMEOUT)
             <= self.settings.get(&table::HEARTBEAT_INTERVAL)
         {
@@ -297,12 +309,65 @@ impl<'a> ConfigValidator<'a> {
             let text = format!("must be longer than {}", interval.name(&timeout.source));
             self.error(timeout, text, "raise the timeout or lower the interval");
         }
-        let params = &node.membership;
-        if params.probe_timeout * 3 > params.probe_interval {
-            let text = "exceeds a third of the probe interval, \
-                so the interval is raised to three times the timeout";
-            self.warning(self.setting(&table::PROBE_TIMEOUT), text, "");
+    }
+
+    fn suspicion_floor(&mut self, swim: &SwimConfig) {
+        if let Err(SwimConfigError::FloorAboveCeiling { floor, ceiling }) = swim.validate()
+            && !self.is_invalid(&table::FAILURE_TIMEOUT)
+        {
+            let setting = self.setting(&table::SUSPICION_FLOOR);
+            let timeout = self.setting(&table::FAILURE_TIMEOUT).name(&setting.source);
+            let [floor, ceiling] = [floor, ceiling].map(format_duration);
+            let text = format!("must not exceed {timeout} ({ceiling}), got {floor}");
+            let remedy = "raise the timeout to tolerate longer pauses, or lower the floor";
+            self.error(setting, text, remedy);
         }
+    }
+
+    /// Warns about timings that the failure detector lengthens to accommodate another setting.
+    fn overridden_timings(&mut self, swim: &SwimConfig) {
+        let interval = swim.effective_probe_interval();
+        let interval_source = if interval > swim.probe_interval {
+            self.warn_raised(
+                &table::PROBE_INTERVAL,
+                swim.probe_interval,
+                interval,
+                &table::PROBE_TIMEOUT,
+            );
+            &table::PROBE_TIMEOUT
+        } else {
+            &table::PROBE_INTERVAL
+        };
+        let floor = swim.effective_suspicion_floor();
+        if let Some(configured) = swim.suspicion_floor
+            && configured < floor
+        {
+            self.warn_raised(&table::SUSPICION_FLOOR, configured, floor, interval_source);
+        }
+        let check = swim.final_check_duration();
+        if swim.failure_timeout < check {
+            self.warn_raised(
+                &table::FAILURE_TIMEOUT,
+                swim.failure_timeout,
+                check,
+                &table::PROBE_TIMEOUT,
+            );
+        }
+    }
+
+    fn warn_raised(
+        &mut self,
+        row: &SettingSpec,
+        from: Duration,
+        to: Duration,
+        cause: &SettingSpec,
+    ) {
+        let setting = self.setting(row);
+        let cause = self.setting(cause).name(&setting.source);
+        let [from, to] = [from, to].map(format_duration);
+        let text = format!("{from} is too short for {cause} and will be raised to {to}");
+        let remedy = format!("use at least {to}, or lower the other setting");
+        self.warning(setting, text, &remedy);
     }
 
     /// Reports settings that require TLS as errors, and those that merely have no effect without it
@@ -346,8 +411,7 @@ impl<'a> ConfigValidator<'a> {
         let switch = self.setting(&table::TLS_ENABLED);
         for row in missing {
             // An invalid value has already been reported, so don't also report it as missing.
-            let is_wrong = |error: &Diagnostic| error.setting.is_some_and(|key| key.is(row));
-            if !self.diagnostics.errors.iter().any(is_wrong) {
+            if !self.is_invalid(row) {
                 let text = format!(
                     "TLS is enabled, but {} is not set",
                     self.setting(row).name(&switch.source)

@@ -3,7 +3,8 @@
 use std::num::NonZeroUsize;
 use std::time::Duration;
 
-use super::state::suspicion::CONFIRMATIONS_MAX;
+use super::extensions::final_check::CHECK_PINGS;
+use super::state::suspicion::{CONFIRMATIONS_MAX, SuspicionTimeout};
 use crate::member::MEMBER_ID_LEN_MAX;
 use crate::wire::datagram;
 use crate::wire::update::RECORD_LEN_MAX;
@@ -70,11 +71,12 @@ pub struct SwimConfig {
     /// Must be at most 8. In a cluster of n members, the value is also capped at max(1, n − 3). If
     /// set to 0, every suspicion lasts for `failure_timeout`.
     pub suspicion_confirmations: u32,
-    /// Minimum suspicion timeout.
+    /// Minimum suspicion timeout, which determines how soon a lost host is removed. Defaults to 30%
+    /// of `failure_timeout` if `None`, and must not exceed `failure_timeout`.
     ///
-    /// In a cluster of n members, the effective minimum is this value or 3 · max(1, log10 n) ·
-    /// `probe_interval`, whichever is longer. It never exceeds `failure_timeout`.
-    pub suspicion_floor: Duration,
+    /// In a cluster of n members, the minimum is raised to 3 · max(1, log10 n) · `probe_interval`
+    /// if that is longer, but never beyond `failure_timeout`.
+    pub suspicion_floor: Option<Duration>,
     /// Number of members that try to ping a target before it is suspected, counting both this node
     /// and its relays.
     pub suspect_probes: NonZeroUsize,
@@ -134,7 +136,7 @@ impl SwimConfig {
             probe_interval: Duration::from_secs(1),
             probe_timeout: Duration::from_millis(100),
             suspicion_confirmations: 3,
-            suspicion_floor: Duration::from_secs(3),
+            suspicion_floor: None,
             suspect_probes: NonZeroUsize::new(3).expect("3 is nonzero"),
             sync_interval: Duration::from_secs(10),
             tombstone_ttl: Duration::from_secs(3_600),
@@ -151,7 +153,6 @@ impl SwimConfig {
             gossip_interval: Duration::from_millis(500),
             probe_interval: Duration::from_secs(3),
             probe_timeout: Duration::from_secs(1),
-            suspicion_floor: Duration::from_secs(9),
             sync_interval: Duration::from_secs(30),
             ..Self::lan()
         }
@@ -169,7 +170,7 @@ impl SwimConfig {
             gossip_interval: Duration::from_millis(50),
             probe_interval: Duration::from_millis(100),
             probe_timeout: Duration::from_millis(30),
-            suspicion_floor: Duration::from_millis(400),
+            suspicion_floor: Some(Duration::from_millis(400)),
             sync_interval: Duration::from_secs(1),
             ..Self::lan()
         }
@@ -193,9 +194,11 @@ impl SwimConfig {
                 return Err(SwimConfigError::Zero { what });
             }
         }
-        if self.suspicion_floor > self.failure_timeout {
+        if let Some(floor) = self.suspicion_floor
+            && floor > self.failure_timeout
+        {
             return Err(SwimConfigError::FloorAboveCeiling {
-                floor: self.suspicion_floor,
+                floor,
                 ceiling: self.failure_timeout,
             });
         }
@@ -210,6 +213,30 @@ impl SwimConfig {
             });
         }
         Ok(())
+    }
+
+    /// Returns `suspicion_floor`, or its default if it is unset.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn suspicion_floor_or_default(&self) -> Duration {
+        self.suspicion_floor
+            .unwrap_or(self.failure_timeout / 10 * 3)
+    }
+
+    /// Returns the minimum suspicion timeout that is actually used, before scaling for the
+    /// cluster's size.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn effective_suspicion_floor(&self) -> Duration {
+        SuspicionTimeout::new(self, 1).floor
+    }
+
+    /// Returns how long the final check takes. A suspicion lasts at least this long, even if
+    /// `failure_timeout` is shorter.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn final_check_duration(&self) -> Duration {
+        self.probe_timeout.saturating_mul(CHECK_PINGS)
     }
 
     /// Returns the minimum time to keep a tombstone, even when there are too many tombstones. This
@@ -277,7 +304,7 @@ mod tests {
             ),
             (
                 SwimConfig {
-                    suspicion_floor: floor,
+                    suspicion_floor: Some(floor),
                     ..lan()
                 },
                 SwimConfigError::FloorAboveCeiling {

@@ -31,7 +31,7 @@ fn patient_membership() -> SwimConfig {
     let mut config = SwimConfig::lan();
     config.probe_timeout = Duration::from_secs(2);
     config.failure_timeout = TEST_TIMEOUT;
-    config.suspicion_floor = TEST_TIMEOUT;
+    config.suspicion_floor = Some(TEST_TIMEOUT);
     config
 }
 

@@ -349,7 +349,7 @@ async fn live_view_never_goes_backwards(mut fixture: NodeFixture) {
     fixture.membership = SwimConfig::lan();
     fixture.membership.failure_timeout = TEST_TIMEOUT;
     fixture.membership.probe_interval = Duration::from_millis(300);
-    fixture.membership.suspicion_floor = TEST_TIMEOUT;
+    fixture.membership.suspicion_floor = Some(TEST_TIMEOUT);
     let nodes = fixture.cluster(1..=2).await;
     let one = nodes[0].clone();
     let two = nodes[1].id().clone();

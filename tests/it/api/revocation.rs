@@ -341,7 +341,7 @@ impl TwoCaPair {
         // The member must keep sending datagrams long after the node has stopped answering.
         let mut patient = SwimConfig::lan();
         patient.failure_timeout = Duration::from_secs(600);
-        patient.suspicion_floor = Duration::from_secs(600);
+        patient.suspicion_floor = Some(Duration::from_secs(600));
         let member = builder("2", &certificate, "1")?;
         let member = member
             .configure(|config| config.membership = patient)

@@ -62,7 +62,7 @@ fn config_reproduces_lifeguard_paper_timeouts() {
     // · log10 128 · 1 s, the maximum is six times that, and k is 3.
     let floor = Duration::from_millis(10_536);
     let config = SwimConfig {
-        suspicion_floor: floor,
+        suspicion_floor: Some(floor),
         failure_timeout: floor * 6,
         ..SwimConfig::lan()
     };

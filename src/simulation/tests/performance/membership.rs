@@ -317,7 +317,7 @@ fn pause(seed: u64, pause: Duration) -> (Network, Duration) {
 
 #[test]
 fn short_pause_causes_no_false_death() {
-    let floor = plain_options(0).params.suspicion_floor;
+    let floor = plain_options(0).params.suspicion_floor_or_default();
     for seed in seeds(1..=10) {
         let (network, _) = pause(seed, floor - POLL_INTERVAL);
         let died = |change: &&ObservedChange| change.to.state == MemberState::Dead;
