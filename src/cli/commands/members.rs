@@ -29,7 +29,7 @@ pub(crate) struct MembersArgs {
     #[arg(long, value_name = "ID=STATE", value_delimiter = ',')]
     until: Vec<MemberWaitCondition>,
     /// How long to wait before exiting with 1.
-    #[arg(long, value_name = "DURATION", default_value = "60s", alias = "timeout", value_parser = client::parse_duration)]
+    #[arg(long, value_name = "DURATION", default_value = "60s", alias = "timeout", value_parser = phalanx_config::parse_duration)]
     within: Duration,
     /// Filter by state: alive, suspect, dead or left.
     #[arg(long, value_name = "STATE", value_delimiter = ',', alias = "status", value_parser = parse_state)]

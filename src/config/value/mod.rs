@@ -1,6 +1,7 @@
 //! Value types for settings, and their parsers.
 
 pub(crate) mod contact_point;
+pub(crate) mod duration;
 pub(crate) mod kind;
 pub(crate) mod parse;
 pub(crate) mod typed;

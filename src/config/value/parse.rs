@@ -1,10 +1,10 @@
 //! Parses and formats numbers, durations and booleans using Zeebe's syntax.
 //!
-//! A duration is an integer with an optional unit, which defaults to milliseconds. Size units are
-//! upper case and binary, so `4MB` is 4 × 1,048,576 bytes.
+//! Size units are upper case and binary, so `4MB` is 4 × 1,048,576 bytes.
 
 use std::time::Duration;
 
+use super::duration::parse_duration;
 use crate::spelling::normalize;
 
 /// Parses a boolean, ignoring case.
@@ -16,11 +16,14 @@ pub(crate) fn boolean(text: &str) -> Option<bool> {
     }
 }
 
-/// Parses a duration such as `250ms` or `10s`. A bare number means milliseconds.
-#[must_use]
-pub fn duration(text: &str) -> Option<Duration> {
-    let nanos = duration_nanos(text)?;
-    u64::try_from(nanos).ok().map(Duration::from_nanos)
+/// Like [`parse_duration`], but also accepts the forms found in Zeebe's files: a bare number of
+/// milliseconds, upper-case units and a leading plus sign.
+pub(crate) fn duration(text: &str) -> Option<Duration> {
+    if let Ok(millis) = text.parse() {
+        return Some(Duration::from_millis(millis));
+    }
+    let unsigned = text.strip_prefix('+').unwrap_or(text);
+    parse_duration(&unsigned.to_ascii_lowercase()).ok()
 }
 
 /// Parses a size such as `4MB` or `512KB`. A bare number means bytes.
@@ -73,15 +76,6 @@ const SIZE_UNITS: [(&str, i128); 6] = [
     ("TB", 1 << 40),
 ];
 
-fn duration_nanos(text: &str) -> Option<i128> {
-    let (number, unit) = split_unit(text)?;
-    let unit = if unit.is_empty() { "ms" } else { unit };
-    let (_, factor) = DURATION_UNITS
-        .iter()
-        .find(|(name, _)| name.eq_ignore_ascii_case(unit))?;
-    number.checked_mul(*factor)
-}
-
 /// Splits `+12ab` into 12 and `ab`.
 fn split_unit(text: &str) -> Option<(i128, &str)> {
     let unit_at = text
@@ -119,7 +113,7 @@ mod tests {
     const MS: i128 = 1_000_000;
 
     #[test]
-    fn durations_are_whole_numbers_with_optional_unit() {
+    fn durations_accept_shared_and_zeebe_forms() {
         for (text, expected) in [
             ("250ms", Some(250 * MS)),
             ("250", Some(250 * MS)),
@@ -133,11 +127,12 @@ mod tests {
             ("-1s", None),
             ("0", Some(0)),
             ("PT1S", None),
-            ("1.5s", None),
-            ("1 s", None),
-            ("10sec", None),
-            ("1m30s", None),
-            ("10w", None),
+            ("1.5s", Some(1_500 * MS)),
+            ("1 s", Some(SECOND)),
+            ("10sec", Some(10 * SECOND)),
+            ("1m30s", Some(90 * SECOND)),
+            ("1M", Some(60 * SECOND)),
+            ("1.5", None),
             ("s", None),
             ("", None),
             ("-", None),

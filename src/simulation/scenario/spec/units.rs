@@ -1,9 +1,7 @@
 //! Values with units: durations, percentages, sizes and rates.
 
-use std::sync::LazyLock;
 use std::time::Duration;
 
-use fundu::{CustomDurationParser, CustomTimeUnit, Multiplier, TimeUnit};
 use serde::{Deserialize, Serialize};
 
 use crate::Probability;
@@ -25,11 +23,7 @@ impl TryFrom<String> for DurationSpec {
     type Error = String;
 
     fn try_from(text: String) -> Result<Self, String> {
-        let time = parse_duration(&text);
-        time.map(Self).ok_or_else(|| match text.parse::<u64>() {
-            Ok(_) => format!("{text} has no unit; use {text}s or {text}ms"),
-            Err(_) => format!("expected a duration such as 250ms, 1.5s or 1h 30m, got {text}"),
-        })
+        phalanx_config::parse_duration(&text).map(Self)
     }
 }
 
@@ -37,53 +31,6 @@ impl From<DurationSpec> for String {
     fn from(time: DurationSpec) -> Self {
         HumanDuration(time.0).to_string()
     }
-}
-
-static DURATION_PARSER: LazyLock<CustomDurationParser> = LazyLock::new(|| {
-    let unit = CustomTimeUnit::with_default;
-    let calendar_unit = |length: Duration, names: &'static [&'static str]| {
-        let seconds = Multiplier(length.as_secs().cast_signed(), 0);
-        CustomTimeUnit::new(TimeUnit::Second, names, Some(seconds))
-    };
-    let units = [
-        unit(TimeUnit::NanoSecond, &["ns", "nsec", "nanos"]),
-        unit(TimeUnit::MicroSecond, &["us", "µs", "usec"]),
-        unit(TimeUnit::MilliSecond, &["ms", "msec", "millis"]),
-        unit(TimeUnit::Second, &["s", "sec", "secs", "second", "seconds"]),
-        unit(TimeUnit::Minute, &["m", "min", "mins", "minute", "minutes"]),
-        unit(TimeUnit::Hour, &["h", "hr", "hrs", "hour", "hours"]),
-        unit(TimeUnit::Day, &["d", "day", "days"]),
-        unit(TimeUnit::Week, &["w", "wk", "wks", "week", "weeks"]),
-        calendar_unit(HumanDuration::MONTH, &["M", "month", "months"]),
-        calendar_unit(HumanDuration::YEAR, &["y", "yr", "yrs", "year", "years"]),
-    ];
-    CustomDurationParser::builder()
-        .time_units(&units)
-        .parse_multiple(None)
-        .disable_exponent()
-        .disable_infinity()
-        .build()
-});
-
-/// Parses a sum of terms such as `1h 30m`, ignoring whitespace.
-fn parse_duration(text: &str) -> Option<Duration> {
-    let words: Vec<_> = text.split_whitespace().collect();
-    let splits_unit = words.windows(2).any(|pair| {
-        pair[0].ends_with(char::is_alphabetic) && pair[1].starts_with(char::is_alphabetic)
-    });
-    let text = words.concat();
-    // The parser would read a number without a unit as seconds, and `1.2.3s` as two terms.
-    let is_digits = |part: &str| !part.is_empty() && part.bytes().all(|it| it.is_ascii_digit());
-    let has_plain_numbers = text
-        .split(char::is_alphabetic)
-        .all(|number| number.is_empty() || number.splitn(2, '.').all(is_digits));
-    let ends_with_unit = text.ends_with(char::is_alphabetic) || text == "0";
-    if splits_unit || !has_plain_numbers || !ends_with_unit {
-        return None;
-    }
-    let time = Duration::try_from(DURATION_PARSER.parse(&text).ok()?).ok()?;
-    // The parser saturates on overflow.
-    (time < Duration::MAX).then_some(time)
 }
 
 /// `0%` to `100%`, with up to four decimal places.
@@ -203,50 +150,6 @@ fn with_unit(text: &str, units: &[(&str, u64)]) -> Option<u64> {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn durations_accept_every_unit_name() {
-        for (names, unit) in [
-            ("ns nsec nanos", Duration::from_nanos(1)),
-            ("us µs usec", Duration::from_micros(1)),
-            ("ms msec millis", Duration::from_millis(1)),
-            ("s sec secs second seconds", Duration::from_secs(1)),
-            ("m min mins minute minutes", Duration::from_secs(60)),
-            ("h hr hrs hour hours", Duration::from_secs(3_600)),
-            ("d day days", Duration::from_secs(86_400)),
-            ("w wk wks week weeks", Duration::from_secs(604_800)),
-            ("M month months", Duration::from_secs(2_630_016)),
-            ("y yr yrs year years", Duration::from_secs(31_557_600)),
-        ] {
-            for name in names.split(' ') {
-                let text = format!("17{name}");
-                assert_eq!(parse_duration(&text), Some(unit * 17), "{text}");
-            }
-        }
-    }
-
-    #[test]
-    fn durations_are_sums_of_decimal_terms() {
-        for (text, millis) in [
-            ("0", 0),
-            ("4.2s", 4_200),
-            ("1.5d", 129_600_000),
-            ("0.5y", 15_778_800_000),
-            ("1m30s", 90_000),
-            ("30s 1m", 90_000),
-            ("1s 1s", 2_000),
-            ("1.5m 1s", 91_000),
-            (" 2 min 3 s ", 123_000),
-            ("1 000ms", 1_000),
-        ] {
-            let expected = Duration::from_millis(millis);
-            assert_eq!(parse_duration(text), Some(expected), "{text}");
-        }
-        let invalid = "|s|10|1m 30|-1s|+1s|.5s|1.s|1.2.3s|1e3s|inf|1S|1x|1m, 30s|1s ago|1:30|PT1S";
-        for text in invalid.split('|').chain(["1m s", "99999999999999999999s"]) {
-            assert_eq!(parse_duration(text), None, "{text}");
-        }
-    }
 
     #[test]
     fn scalars_with_units_round_trip() {

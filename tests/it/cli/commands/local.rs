@@ -308,7 +308,7 @@ fn members_command_waits_for_expected_states() {
     assert_eq!(code, Some(0));
     // Retry, since the error only includes the state if the node responds within a second.
     wait_until("the error includes the state", TIMEOUT, || {
-        let (code, out, err) = run(&mut members(&["--until", "1=alive", "--within", "1"]));
+        let (code, out, err) = run(&mut members(&["--until", "1=alive", "--within", "1s"]));
         assert_eq!((code, out.contains("left")), (Some(1), true), "{out}");
         let has_state = err == "error: timed out after 1 s: member 1 is left, not alive\n";
         has_state.then_some(()).ok_or(err)

@@ -169,6 +169,30 @@ fn failing_scenario_is_shrunk_and_replayable() {
 }
 
 #[test]
+fn scenarios_settings_and_flags_share_duration_syntax() {
+    let dir = TempDir::new().unwrap();
+    let scenario_accepts = |text: String| {
+        fs::write(dir.path().join("a.yaml"), text).unwrap();
+        simulate(dir.path(), &["a.yaml", "--check"]).code == 0
+    };
+    for (time, is_valid) in [("0.5s", true), ("1m 30s", true), ("500", false)] {
+        let scenario = format!("nodes: {{count: 1}}\nduration: {time}");
+        assert_eq!(scenario_accepts(scenario), is_valid, "{time}");
+
+        let flag = Command::new(env!("CARGO_BIN_EXE_phalanx"))
+            .args(["members", "--within", time, "--help"])
+            .output()
+            .unwrap();
+        assert_eq!(flag.status.success(), is_valid, "{time}");
+
+        // Only settings accept a bare number.
+        let setting = format!("zeebe.broker.cluster.membership.probeInterval: {time}");
+        let scenario = format!("nodes: {{count: 1, config: {{{setting}}}}}");
+        assert!(scenario_accepts(scenario), "{time}");
+    }
+}
+
+#[test]
 fn scenario_errors_escape_control_characters() {
     let dir = TempDir::new().unwrap();
     let text = FAILING_SCENARIO.replace("name: planted", r#"name: "\e[2J\u202e""#);

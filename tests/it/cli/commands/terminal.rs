@@ -53,7 +53,7 @@ fn terminal_output_has_color_and_progress() {
     );
     // Retry, since the line only appears if the node responds within a second.
     wait_until("progress is shown", TIMEOUT, || {
-        let text = run_in_terminal("members --until 1=alive --within 1", &plain);
+        let text = run_in_terminal("members --until 1=alive --within 1s", &plain);
         let is_shown = text.contains("waiting: member 1 is dead, not alive …");
         is_shown.then_some(()).ok_or(text)
     });

@@ -146,7 +146,7 @@ const CASES: &[(i32, &str, &str, &[&str])] = &[
     (
         2,
         "zeebe.broker.cluster.membership.probeInterval",
-        "1.5s",
+        "1.5",
         &["accepted"],
     ),
     (
