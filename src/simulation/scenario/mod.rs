@@ -11,7 +11,7 @@
 //! |---|---|
 //! | `spec::units`, `spec::selector`, `spec::timed` | syntax for values with units, node sets and timed entries |
 //! | `spec::scenario`, `spec::link`, `spec::certificate`, `spec::fault`, `spec::chaos`, `spec::timeline`, `spec::expectations` | the file's keys |
-//! | `spec::describe` | human-readable descriptions of expectations |
+//! | `spec::describe`, `spec::shape` | human-readable descriptions of expectations and expected keys |
 //! | `spec::validate`, `spec::settings` | whole-file validation and per-node settings |
 //! | `execution::plan`, `execution::expand`, `execution::action`, `execution::planned_fault` | resolving the timeline for a given seed |
 //! | `execution::run`, `execution::evaluate`, `execution::false_deaths` | running a plan and checking expectations |
@@ -77,6 +77,7 @@ use crate::{Invariant, NodeId};
 use phalanx_config::ConfigError;
 use phalanx_config::source::read_text;
 use spec::selector::NodeTable;
+use spec::shape;
 
 /// Error returned when a scenario can't be loaded.
 #[derive(Debug, thiserror::Error)]
@@ -307,8 +308,8 @@ impl LoadedScenario {
     ///
     /// Returns the same errors as [`LoadedScenario::load`].
     pub fn parse(text: &str, file: &Path) -> Result<Self, ScenarioError> {
-        let scenario =
-            serde_saphyr::from_str(text).map_err(|error| invalid(file, explain(&error)))?;
+        let scenario = serde_saphyr::from_str(text)
+            .map_err(|error| invalid(file, explain(&error, text, shape::SCENARIO)))?;
         Self::validate(scenario, text, file)
     }
 
@@ -401,9 +402,15 @@ const TIMELINE_NAME: &str = "faults";
 /// Parses a list of timeline entries, ignoring indentation.
 pub(crate) fn parse_timeline(text: &str) -> Result<Vec<TimelineEntry>, ScenarioError> {
     let lines: Vec<_> = text.lines().map(str::trim).collect();
-    serde_saphyr::from_str(&lines.join("\n"))
+    let text = lines.join("\n");
+    serde_saphyr::from_str(&text)
         .map(Option::unwrap_or_default)
-        .map_err(|error| invalid(TIMELINE_NAME.as_ref(), explain(&error)))
+        .map_err(|error| {
+            invalid(
+                TIMELINE_NAME.as_ref(),
+                explain(&error, &text, shape::TIMELINE),
+            )
+        })
 }
 
 fn invalid(file: &Path, (line, message): spec::validate::ScenarioLineError) -> ScenarioError {
@@ -414,8 +421,9 @@ fn invalid(file: &Path, (line, message): spec::validate::ScenarioLineError) -> S
     }
 }
 
-/// Turns a YAML error into a line number and a readable message.
-fn explain(error: &YamlError) -> spec::validate::ScenarioLineError {
+/// Turns a YAML error into a line number and a readable message. `root` points to the schema that
+/// `text` should have matched.
+fn explain(error: &YamlError, text: &str, root: &str) -> spec::validate::ScenarioLineError {
     let error = error.without_snippet();
     let line = error.location().map_or(1, |location| location.line());
     let message = match error {
@@ -435,7 +443,10 @@ fn explain(error: &YamlError) -> spec::validate::ScenarioLineError {
         YamlError::Unexpected {
             expected: "mapping start",
             ..
-        } => "expected a mapping, as in nodes: {count: 3}".to_owned(),
+        } => error
+            .location()
+            .and_then(|at| shape::expected_mapping(text, root, at))
+            .unwrap_or_else(|| "expected a mapping".to_owned()),
         error => {
             let text = error.render_with_formatter(&UserMessageFormatter);
             let end = text.rfind(" at line ").unwrap_or(text.len());

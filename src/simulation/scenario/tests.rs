@@ -72,9 +72,28 @@ fn default_expectation_points_out_endless_fault() {
 }
 
 #[test]
-fn scalar_in_place_of_mapping_gets_example() {
-    let error = parse("nodes: 3").unwrap_err().to_string();
-    assert!(error.contains("as in nodes: {count: 3}"), "{error}");
+fn missing_mapping_error_names_its_own_keys() {
+    for (text, name, keys) in [
+        ("nodes: 3", "nodes", "count, groups"),
+        ("nodes: {start: 5s}", "start", "at, every"),
+        ("nodes: {groups: [{start: 5s}]}", "start", "at, every"),
+        ("nodes: {groups: [a]}", "entry", "{name: …, count: …}"),
+        ("timeline: [{start: n1}]", "start", "{nodes: …}"),
+        ("timeline: [{restart: n1}]", "restart", "{nodes: …}"),
+        ("timeline: [{cut: [n1, n2]}]", "cut", "{a: …, b: …}"),
+        ("timeline: [crash]", "entry", "crash, cut"),
+        ("expect:\n  - views: truth", "expect", "always, eventually"),
+        ("expect: {always: [{never: dead}]}", "never", "who: …"),
+    ] {
+        let error = parse(text).unwrap_err().to_string();
+        let problem = format!("{name} must be a mapping");
+        assert!(
+            error.contains(&problem) && error.contains(keys),
+            "{text}: {error}"
+        );
+    }
+    let error = parse_timeline("  - {restart: n1}").unwrap_err().to_string();
+    assert!(error.ends_with("as in {nodes: …}"), "{error}");
 }
 
 #[test]

@@ -9,6 +9,7 @@ pub(super) mod link;
 pub(super) mod scenario;
 pub(super) mod selector;
 pub(super) mod settings;
+pub(super) mod shape;
 pub(super) mod timed;
 pub(super) mod timeline;
 pub(super) mod units;
