@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use crate::admin::AdminConfig;
 use crate::diagnostic::{ConfigError, Diagnostic, Diagnostics};
-use crate::schema::{Setting, table};
+use crate::schema::{Group, Setting, SettingSpec, table};
 use crate::settings::ResolvedSettings;
 use crate::source::origin::SettingSource;
 use crate::source::read_text;
@@ -111,6 +111,46 @@ pub fn load_embedded(
     read_sources(section, file, environment, &[], diagnostics)
 }
 
+/// Like [`load`], but only returns a broker's explicit membership settings and any warnings.
+///
+/// # Errors
+///
+/// Fails like [`load`], except that problems with other settings are ignored. A production file is
+/// often incomplete without the secrets in its environment.
+pub fn load_membership(
+    file: &Path,
+    environment: impl Iterator<Item = (String, String)>,
+) -> Result<(Vec<MembershipSetting>, Vec<Diagnostic>), ConfigError> {
+    let diagnostics = Diagnostics {
+        only_group: Some(Group::Membership),
+        ..Diagnostics::default()
+    };
+    let loaded = read_sources(Role::Broker, Some(file), environment, &[], diagnostics)?;
+    let settings = loaded
+        .settings
+        .iter()
+        .filter(|setting| setting.key.spec.group == Group::Membership && setting.is_explicit())
+        .flat_map(|setting| {
+            setting.values().map(|value| MembershipSetting {
+                spec: setting.key.spec,
+                value: value.to_string(),
+                source: setting.source.clone(),
+            })
+        });
+    Ok((settings.collect(), loaded.warnings))
+}
+
+/// A setting returned by [`load_membership`].
+#[derive(Clone, Debug)]
+pub struct MembershipSetting {
+    /// The setting's row in the schema.
+    pub spec: &'static SettingSpec,
+    /// The value in its canonical form, which never needs quoting.
+    pub value: String,
+    /// Where the value came from.
+    pub source: SettingSource,
+}
+
 fn read_sources(
     section: Role,
     file: Option<&Path>,
@@ -166,8 +206,10 @@ fn resolve(
         unknown.report(section, is_switch_set, &mut diagnostics);
     }
     validate::check_sources(section, &mut diagnostics);
+    diagnostics.discard_unused();
     let source_warnings = diagnostics.warnings.len();
     let (node, admin) = validate::build_config(section, &settings, &mut diagnostics);
+    diagnostics.discard_unused();
     let Diagnostics {
         errors,
         mut warnings,

@@ -74,8 +74,8 @@ pub(crate) use spec::chaos::FaultKind;
 pub(crate) use spec::chaos::FaultMix;
 
 use crate::{Invariant, NodeId};
-use phalanx_config::ConfigError;
 use phalanx_config::source::read_text;
+use phalanx_config::{ConfigError, MembershipSetting};
 use spec::selector::NodeTable;
 use spec::shape;
 
@@ -294,11 +294,21 @@ impl LoadedScenario {
     ///
     /// Returns a [`ScenarioError`] describing the first problem found.
     pub fn load(file: &Path) -> Result<Self, ScenarioError> {
+        Self::load_with(file, &[])
+    }
+
+    /// Like [`LoadedScenario::load`], but `settings` override the scenario's on every node.
+    #[doc(hidden)]
+    pub fn load_with(file: &Path, settings: &[MembershipSetting]) -> Result<Self, ScenarioError> {
         let text = read_text(file).map_err(|cause| ScenarioError::Read {
             file: file.to_owned(),
             cause,
         })?;
-        Self::parse(&text, file)
+        let mut scenario = parse_scenario(&text, file)?;
+        for setting in settings {
+            scenario.override_setting(setting);
+        }
+        Self::validate(scenario, &text, file)
     }
 
     /// Parses and validates a scenario from a string. `file` supplies the scenario's name and
@@ -308,9 +318,7 @@ impl LoadedScenario {
     ///
     /// Returns the same errors as [`LoadedScenario::load`].
     pub fn parse(text: &str, file: &Path) -> Result<Self, ScenarioError> {
-        let scenario = serde_saphyr::from_str(text)
-            .map_err(|error| invalid(file, explain(&error, text, shape::SCENARIO)))?;
-        Self::validate(scenario, text, file)
+        Self::validate(parse_scenario(text, file)?, text, file)
     }
 
     /// Builds a scenario that injects faults into `count` nodes and only checks the invariants.
@@ -394,6 +402,11 @@ impl LoadedScenario {
             node_table,
         }
     }
+}
+
+fn parse_scenario(text: &str, file: &Path) -> Result<Scenario, ScenarioError> {
+    serde_saphyr::from_str(text)
+        .map_err(|error| invalid(file, explain(&error, text, shape::SCENARIO)))
 }
 
 /// Stands in for the file name in errors about a timeline that didn't come from a file.

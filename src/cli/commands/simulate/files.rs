@@ -7,10 +7,14 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use crate::term::output::one_line;
+use phalanx_config::MembershipSetting;
 use phalanx_simulation::scenario::LoadedScenario;
 
 /// Loads every scenario in `paths`, or returns one message per problem.
-pub(super) fn load(paths: &[PathBuf]) -> Result<Vec<Arc<LoadedScenario>>, Vec<String>> {
+pub(super) fn load(
+    paths: &[PathBuf],
+    settings: &[MembershipSetting],
+) -> Result<Vec<Arc<LoadedScenario>>, Vec<String>> {
     let mut scenarios = Vec::new();
     let mut problems = Vec::new();
     for path in paths {
@@ -18,7 +22,7 @@ pub(super) fn load(paths: &[PathBuf]) -> Result<Vec<Arc<LoadedScenario>>, Vec<St
             Ok(files) if files.is_empty() => problems.push(no_scenarios_message(path)),
             Ok(files) => {
                 for file in files {
-                    match LoadedScenario::load(&file) {
+                    match LoadedScenario::load_with(&file, settings) {
                         Ok(loaded) => scenarios.push(Arc::new(loaded)),
                         Err(error) => problems.extend(one_line(&error).lines().map(str::to_owned)),
                     }

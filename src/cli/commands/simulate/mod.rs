@@ -3,10 +3,12 @@
 //! | module | responsibility |
 //! |---|---|
 //! | `files` | finding scenarios |
+//! | `overrides` | reading a broker's membership settings |
 //! | `seed_sweep` | running every scenario and seed in parallel |
 //! | `report` | printing the results |
 
 mod files;
+mod overrides;
 mod report;
 mod seed_sweep;
 
@@ -18,8 +20,7 @@ use serde_json::json;
 
 use crate::term::exit::{CommandError, CommandResult, ExitStatus};
 use crate::term::output::{OutputFormat, print, print_json};
-use phalanx_common::escape_line;
-use phalanx_config::{LOG_LEVEL_VARIABLE, environment, schema};
+use overrides::Overrides;
 use phalanx_simulation::scenario;
 use report::SeedSweepReporter;
 
@@ -31,6 +32,10 @@ pub(crate) struct SimulateArgs {
     /// A range of seeds, like 1..20, or a single seed, like 7.
     #[arg(long, value_name = "A..B", default_value = "1")]
     seeds: SeedRange,
+    /// Broker configuration whose membership settings, including `ZEEBE_…` variables, override the
+    /// scenario's.
+    #[arg(long, value_name = "FILE")]
+    config: Option<PathBuf>,
     /// Number of threads (default: one per CPU).
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..))]
     jobs: Option<u16>,
@@ -92,8 +97,14 @@ pub(crate) fn run(args: &SimulateArgs) -> CommandResult {
     if args.schema {
         return print(scenario::SCHEMA.trim_end());
     }
-    warn_of_variables();
-    let scenarios = files::load(&args.files)
+    let overrides = Overrides::load(args.config.as_deref())?;
+    if let Some(settings) = overrides.describe() {
+        match args.format {
+            OutputFormat::Human => print(&settings)?,
+            OutputFormat::Json => eprintln!("{settings}"),
+        }
+    }
+    let scenarios = files::load(&args.files, &overrides.settings)
         .map_err(|problems| CommandError::all(ExitStatus::Usage, problems))?;
     if args.check {
         let list = scenarios
@@ -110,28 +121,10 @@ pub(crate) fn run(args: &SimulateArgs) -> CommandResult {
         let text = format!("--report {}: {error}", dir.display());
         return Err(CommandError::usage(text));
     }
-    let jobs = seed_sweep::plan_jobs(&scenarios, args);
+    let jobs = seed_sweep::plan_jobs(&scenarios, &overrides, args);
     let mut reporter = SeedSweepReporter::new(args, &jobs);
     seed_sweep::run_all(&jobs, args, |job, result| reporter.record(job, &result));
     reporter.finish(&jobs)
-}
-
-/// Warns about each `ZEEBE_…` variable. A run must depend only on its file and seed, so that anyone
-/// can reproduce it.
-fn warn_of_variables() {
-    for (name, _) in environment() {
-        if !name.to_ascii_uppercase().starts_with("ZEEBE") || name == LOG_LEVEL_VARIABLE {
-            continue;
-        }
-        let advice = match schema::find_key(&name) {
-            Some(key) => scenario::setting_advice(key),
-            None => "settings belong under `nodes.config`".to_owned(),
-        };
-        let name = escape_line(&name);
-        eprintln!(
-            "warning: {name} is ignored because simulations only read the scenario; {advice}"
-        );
-    }
 }
 
 #[cfg(test)]
@@ -157,7 +150,8 @@ mod tests {
             panic!("expected the `simulate` command");
         };
         for (injected, expected) in [(None, 0), (Some(7), 3)] {
-            let jobs = seed_sweep::plan_jobs(&[Arc::new(loaded.clone())], &args);
+            let jobs =
+                seed_sweep::plan_jobs(&[Arc::new(loaded.clone())], &Overrides::default(), &args);
             let mut reporter = SeedSweepReporter::new(&args, &jobs);
             seed_sweep::run_all(&jobs, &args, |job, result| {
                 let other_hash = result.other_hash.or(injected);

@@ -12,6 +12,7 @@ use std::sync::mpsc;
 use std::thread;
 
 use super::SimulateArgs;
+use super::overrides::Overrides;
 use phalanx_simulation::TranscriptDetail;
 use phalanx_simulation::report::{FaultImpact, HtmlReportMeta, fault_impacts, page};
 use phalanx_simulation::scenario::{
@@ -26,6 +27,7 @@ const NODES_WITH_MESSAGES_MAX: usize = 64;
 pub(super) struct SeedRun {
     pub(super) loaded: Arc<LoadedScenario>,
     pub(super) seed: u64,
+    pub(super) replay_command: String,
     /// Whether this is the scenario's last seed.
     pub(super) is_last: bool,
     is_run_twice: bool,
@@ -43,7 +45,11 @@ pub(super) struct SeedRunResult {
 }
 
 /// Lists all jobs in the order they will be reported.
-pub(super) fn plan_jobs(scenarios: &[Arc<LoadedScenario>], args: &SimulateArgs) -> Vec<SeedRun> {
+pub(super) fn plan_jobs(
+    scenarios: &[Arc<LoadedScenario>],
+    overrides: &Overrides,
+    args: &SimulateArgs,
+) -> Vec<SeedRun> {
     let mut jobs = Vec::new();
     for loaded in scenarios {
         let is_quick = loaded.scenario.cost == ScenarioCost::Quick;
@@ -55,6 +61,7 @@ pub(super) fn plan_jobs(scenarios: &[Arc<LoadedScenario>], args: &SimulateArgs) 
         jobs.extend((args.seeds.first..=last).map(|seed| SeedRun {
             loaded: Arc::clone(loaded),
             seed,
+            replay_command: overrides.replay_command(&loaded.file, seed),
             is_last: seed == last,
             is_run_twice: args.twice || (is_quick && seed == args.seeds.first),
         }));
@@ -110,7 +117,8 @@ fn run_job(job: &SeedRun, pages: Option<&Path>) -> SeedRunResult {
     let mut runner = SimRunner::with_detail(&case, detail);
     let outcome = run(&case, &mut runner);
     let impacts = fault_impacts(&case, runner.network().transcript(), runner.elapsed());
-    let page = pages.map(|dir| write_page(dir, &case, &runner, &outcome, &impacts));
+    let page =
+        pages.map(|dir| write_page(dir, &job.replay_command, &case, &runner, &outcome, &impacts));
     let again = job.is_run_twice.then(|| run_in_simulator(&case).trace_hash);
     SeedRunResult {
         other_hash: again.filter(|hash| *hash != outcome.trace_hash),
@@ -127,6 +135,7 @@ pub(super) fn run_in_simulator(case: &ScenarioCase) -> RunOutcome {
 /// Writes a run's HTML report to `dir` and returns its path.
 fn write_page(
     dir: &Path,
+    replay_command: &str,
     case: &ScenarioCase,
     runner: &SimRunner,
     outcome: &RunOutcome,
@@ -135,7 +144,7 @@ fn write_page(
     let meta = HtmlReportMeta {
         title: &case.scenario.name,
         description: &case.scenario.about,
-        replay_command: &replay_command(&case.file, case.seed),
+        replay_command,
         expectations: case.scenario.describe_expectations(),
         checks_invariants: true,
         failure: outcome.failure.as_ref(),
@@ -149,9 +158,4 @@ fn write_page(
         Ok(()) => Ok(file),
         Err(error) => Err(format!("{}: {error}", file.display())),
     }
-}
-
-/// Returns the command that reproduces a run.
-pub(super) fn replay_command(file: &Path, seed: u64) -> String {
-    format!("phalanx simulate {} --seeds {seed}", file.display())
 }

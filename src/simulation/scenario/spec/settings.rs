@@ -5,8 +5,10 @@ use std::path::Path;
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
-use serde_saphyr::Spanned;
+use serde_saphyr::{Location, Spanned};
 
+use super::fault::FaultSpec;
+use super::scenario::Scenario;
 use super::selector::{NodeSpec, NodeTable, node_number};
 use super::validate::ScenarioLineError;
 use crate::NodeId;
@@ -14,7 +16,7 @@ use crate::model::rng::SimRng;
 use crate::scenario::ScenarioCase;
 use phalanx_config::schema::{self, Group, SettingKey, SettingSpec, table};
 use phalanx_config::source::yaml::{YamlContent, YamlKey, YamlNode};
-use phalanx_config::{ConfigError, FilePosition, LoadedConfig};
+use phalanx_config::{ConfigError, FilePosition, LoadedConfig, MembershipSetting};
 use phalanx_gossip::member::{MemberId, Role};
 
 /// Settings in configuration file syntax. Settings that the simulator would ignore are rejected.
@@ -52,6 +54,65 @@ impl ConfigOverrides {
         let start = self.0.referenced;
         let [line, column] = [start.line(), start.column()].map(|at| at.max(1) as usize);
         node(&self.0.value, FilePosition { line, column })
+    }
+}
+
+impl Scenario {
+    /// Gives every node a setting for the whole run.
+    ///
+    /// The setting is written into the scenario itself, so that a shrunk copy will include it.
+    pub(crate) fn override_setting(&mut self, setting: &MembershipSetting) {
+        if self.nodes.groups.is_empty() {
+            insert(&mut self.nodes.config, Role::Broker, setting);
+        }
+        for group in &mut self.nodes.groups {
+            insert(
+                &mut group.config,
+                group.role.unwrap_or(Role::Broker),
+                setting,
+            );
+        }
+        for entry in &mut self.timeline {
+            if let FaultSpec::Restart(restart) = &mut entry.what
+                && let Some(config) = &mut restart.config
+            {
+                replace(&mut config.0.value, "", setting);
+            }
+        }
+    }
+}
+
+/// Adds a setting to `config`, replacing any existing value.
+fn insert(config: &mut Option<ConfigOverrides>, role: Role, setting: &MembershipSetting) {
+    let empty = || {
+        ConfigOverrides(Spanned::new(
+            json!({}),
+            Location::UNKNOWN,
+            Location::UNKNOWN,
+        ))
+    };
+    let config = &mut config.get_or_insert_with(empty).0.value;
+    if known_keys(config, "")
+        .iter()
+        .any(|key| key.is(setting.spec))
+    {
+        replace(config, "", setting);
+    } else if let Json::Object(entries) = config {
+        entries.insert(setting.spec.key(role).path.clone(), json!(setting.value));
+    }
+}
+
+/// Replaces a setting wherever it appears in `value`, however its key is spelt or nested.
+fn replace(value: &mut Json, path: &str, setting: &MembershipSetting) {
+    if let Json::Object(entries) = value {
+        for (name, value) in entries {
+            replace(value, &format!("{path}{name}."), setting);
+        }
+    } else if known_keys(value, path)
+        .iter()
+        .any(|key| key.is(setting.spec))
+    {
+        *value = json!(setting.value);
     }
 }
 

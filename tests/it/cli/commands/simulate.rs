@@ -35,9 +35,14 @@ struct SimulateOutput {
 
 /// Runs `phalanx simulate` in `dir`.
 fn simulate(dir: &Path, arguments: &[&str]) -> SimulateOutput {
+    simulate_with(dir, arguments, &[])
+}
+
+fn simulate_with(dir: &Path, arguments: &[&str], variables: &[(&str, &str)]) -> SimulateOutput {
     let output = Command::new(env!("CARGO_BIN_EXE_phalanx"))
         .arg("simulate")
         .args(arguments)
+        .envs(variables.iter().copied())
         .current_dir(dir)
         .output()
         .unwrap();
@@ -189,6 +194,94 @@ fn scenarios_settings_and_flags_share_duration_syntax() {
         let setting = format!("zeebe.broker.cluster.membership.probeInterval: {time}");
         let scenario = format!("nodes: {{count: 1, config: {{{setting}}}}}");
         assert!(scenario_accepts(scenario), "{time}");
+    }
+}
+
+const FAILURE_TIMEOUT: &str = "ZEEBE_BROKER_CLUSTER_MEMBERSHIP_FAILURETIMEOUT";
+
+#[test]
+fn broker_config_overrides_every_scenario_layer() {
+    let dir = TempDir::new().unwrap();
+    let scenario = "\
+duration: 10s
+nodes:
+  config: {zeebe.gateway.cluster.membership.probeInterval: TIME}
+  groups:
+    - {name: a, count: 2, config: {zeebe.broker.cluster: {membership: {probe-interval: TIME}}}}
+    - {name: b, count: 1, role: gateway}
+timeline:
+  - {at: 2s, restart: {nodes: n2, config: {zeebe.broker.cluster.membership.probeInterval: TIME}}}
+";
+    // A broker would reject this file for its lack of certificates.
+    let config =
+        "zeebe.broker: {cluster.membership.probeInterval: 0.5s, network.security.enabled: true}";
+    fs::write(dir.path().join("broker.yaml"), config).unwrap();
+    let run = |interval, flags: &[&str]| {
+        fs::write(
+            dir.path().join("a.yaml"),
+            scenario.replace("TIME", interval),
+        )
+        .unwrap();
+        let run = simulate(dir.path(), &[&["a.yaml", "-o", "json"], flags].concat());
+        assert_eq!(run.code, 0, "{}", run.stderr);
+        run.stdout
+    };
+    let overridden = run("2s", &["--config", "broker.yaml"]);
+    assert_eq!(overridden, run("500ms", &[]));
+    assert_ne!(overridden, run("2s", &[]));
+}
+
+#[test]
+fn failure_with_broker_config_is_replayable() {
+    let dir = TempDir::new().unwrap();
+    let scenario = "\
+nodes: {count: 3}
+timeline: [{at: 5s, vanish: n3}]
+expect: {eventually: [{within: 15s, of: 5s, seen: {who: n3, as: dead}}]}
+";
+    fs::write(dir.path().join("a.yaml"), scenario).unwrap();
+    let config = "zeebe.broker.cluster.membership: {failureTimeout: 5s, gossipFanout: 3}";
+    fs::write(dir.path().join("my broker.yaml"), config).unwrap();
+    let variables = [(FAILURE_TIMEOUT, "1m 30s")];
+    assert_eq!(simulate_with(dir.path(), &["a.yaml"], &variables).code, 0);
+
+    let run = simulate_with(
+        dir.path(),
+        &["a.yaml", "--config", "my broker.yaml"],
+        &variables,
+    );
+    let used = format!(
+        "using gossipFanout: 3 from my broker.yaml:1:69\n\
+         using failureTimeout: 90s from environment variable {FAILURE_TIMEOUT}\n"
+    );
+    assert!(run.stdout.starts_with(&used), "{}", run.stdout);
+    let replay = format!(
+        "{FAILURE_TIMEOUT}=90s phalanx simulate a.yaml --seeds 1 --config 'my broker.yaml'"
+    );
+    assert!(run.stderr.contains(&replay), "{}", run.stderr);
+
+    let shrunk = fs::read_to_string(dir.path().join("a-seed-1-shrunk.yaml")).unwrap();
+    assert!(shrunk.contains("failureTimeout: 90s"), "{shrunk}");
+    let again = simulate(dir.path(), &["a-seed-1-shrunk.yaml", "--no-shrink"]);
+    assert_eq!(again.code, 1, "{}", again.stderr);
+}
+
+#[test]
+fn mistakes_in_broker_config_are_reported() {
+    let dir = TempDir::new().unwrap();
+    fs::write(dir.path().join("a.yaml"), "nodes: {count: 1}").unwrap();
+    for (setting, code, expected) in [
+        ("suspicionFloor: 30s", 2, "error: broker.yaml:1"),
+        ("failureTimout: 30s", 0, "warning: broker.yaml:1"),
+    ] {
+        let config = format!("zeebe.broker.cluster.membership.{setting}");
+        fs::write(dir.path().join("broker.yaml"), config).unwrap();
+        let run = simulate(
+            dir.path(),
+            &["a.yaml", "--check", "--config", "broker.yaml"],
+        );
+        assert_eq!(run.code, code, "{}", run.stderr);
+        assert!(run.stderr.contains(expected), "{}", run.stderr);
     }
 }
 
