@@ -25,6 +25,9 @@ type Pair = (NodeId, NodeId);
 /// One fault and the cluster's reaction to it. Anything that never happened is `None`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct FaultImpact {
+    /// The index of the fault's timeline entry.
+    #[serde(skip)]
+    pub entry: usize,
     /// A description of the fault.
     pub fault: String,
     /// When the fault began, measured from the start of the run.
@@ -105,7 +108,7 @@ impl FaultImpact {
 
 /// Formats durations under a second in milliseconds, and longer ones in seconds to one decimal
 /// place.
-fn format_millis(millis: u64) -> String {
+pub(super) fn format_millis(millis: u64) -> String {
     let tenths = (millis + 50) / 100;
     match (millis, tenths % 10) {
         (0, _) => "<1 ms".to_owned(),
@@ -168,12 +171,11 @@ pub fn fault_impacts(
 
 /// Keeps a fault that harmlessly repeats hundreds of times from drowning out the others.
 fn merge_unnoticed_repetitions(trackers: Vec<Tracker<'_>>) -> Vec<FaultImpact> {
-    let mut merged: Vec<(usize, FaultImpact)> = Vec::new();
-    for Tracker { fault, impact, .. } in trackers {
-        let entry = fault.entry;
-        let previous = merged.iter_mut().rfind(|(other, _)| *other == entry);
+    let mut merged: Vec<FaultImpact> = Vec::new();
+    for Tracker { impact, .. } in trackers {
+        let previous = merged.iter_mut().rfind(|other| other.entry == impact.entry);
         match previous {
-            Some((_, previous))
+            Some(previous)
                 if previous.ended_unnoticed()
                     && impact.ended_unnoticed()
                     && (&previous.fault, previous.lasted_ms)
@@ -181,10 +183,10 @@ fn merge_unnoticed_repetitions(trackers: Vec<Tracker<'_>>) -> Vec<FaultImpact> {
             {
                 previous.times += 1;
             }
-            _ => merged.push((entry, impact)),
+            _ => merged.push(impact),
         }
     }
-    merged.into_iter().map(|(_, impact)| impact).collect()
+    merged
 }
 
 /// The start or end of a fault. Both bounds are inclusive: a start is applied before any transcript
@@ -337,6 +339,7 @@ impl<'a> Replay<'a> {
             unaware: BTreeSet::new(),
             unrecovered: BTreeSet::new(),
             impact: FaultImpact {
+                entry: fault.entry,
                 fault: fault.text.clone(),
                 at_ms: millis(fault.from),
                 times: 1,
@@ -506,6 +509,7 @@ mod tests {
         let deaths = times(MemberState::Dead);
         assert_eq!(deaths.len(), 12);
         let expected = FaultImpact {
+            entry: 0,
             fault: "packets cut between n1, n2, n3 | n4, n5".to_owned(),
             at_ms: 10_000,
             lasted_ms: Some(30_000),

@@ -12,12 +12,14 @@
 //! | module | owns |
 //! |---|---|
 //! | `impact` | detection and recovery times, shared with the terminal and JSON output |
+//! | `sweep` | the median and maximum of those times over many seeds |
 //! | `timeline` | the chart series: process states, lanes and convergence |
 //! | `data` | the JSON data embedded in the page |
 //! | `page.html`, `page.css`, `page.js` | the page itself |
 
 mod data;
 mod impact;
+mod sweep;
 mod timeline;
 
 use std::time::Duration;
@@ -26,6 +28,8 @@ use super::scenario::{ExpectationLine, FaultSpan, ScenarioFailure};
 use super::transcript::Transcript;
 use data::data;
 pub use impact::{FaultImpact, fault_impacts};
+#[doc(hidden)]
+pub use sweep::summarize_impacts;
 
 /// Report details that aren't available from the transcript.
 #[derive(Clone, Debug, Default)]

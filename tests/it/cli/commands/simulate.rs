@@ -133,9 +133,26 @@ timeline: [{at: 10s, every: 10s, times: 7, crash: n3, for: 2s}]
         lines[1].contains(&expected),
         "expected {expected:?} in: {single}\n{json}"
     );
+}
 
-    let sweep = simulate(dir.path(), &["crashes.yaml", "--seeds", "1..2"]).stdout;
-    assert_eq!(sweep, "pass  crashes, 2 seeds\n");
+#[test]
+fn seed_range_summarizes_each_scripted_fault() {
+    let dir = TempDir::new().unwrap();
+    let scenario = "\
+nodes: {count: 3}
+timeline: [{at: 10s, every: 10s, times: 2, crash: n3, for: 2s}, {at: 40s, pause: n2, for: 1ms}]
+";
+    fs::write(dir.path().join("a.yaml"), scenario).unwrap();
+    let printed = simulate(dir.path(), &["a.yaml", "a.yaml", "--seeds", "1..2"]).stdout;
+    let summary = r"\{.*crash: n3.*\}
+  known to all: median \d+ ms, maximum \d+ ms \(4 of 4 times\)
+  recovery: median .*s, maximum .*s \(4 of 4 times\)
+at 40 s  pause n2 for 1 ms
+  no deaths
+pass  a, 2 seeds
+";
+    let expected = regex_lite::Regex::new(&format!("^{summary}{summary}$")).unwrap();
+    assert!(expected.is_match(&printed), "{printed}");
 }
 
 #[test]
