@@ -31,6 +31,27 @@ fn missing_ca_is_reported_despite_equal_subjects() {
     assert_refused(&node(&[&one, &other], &one_key), &[&two], "bad-signature");
 }
 
+#[test]
+fn unknown_issuer_error_distinguishes_equal_names() {
+    let (own_key, key, ca_key) = (TestKey::new(), TestKey::new(), TestKey::new());
+    let own = CertBuilder::v3("dev", "dev")
+        .with(not_ca_constraints())
+        .self_signed(&own_key);
+    let context = node(&[&own], &own_key);
+    for (name, issuer, signer, expected) in [
+        ("dev", "dev", &key, "CN=dev is self-signed"),
+        ("peer", "peer", &key, "CN=peer is self-signed"),
+        ("dev", "dev", &ca_key, "by a CA with the same name"),
+        ("peer", "dev", &ca_key, "CN=peer was signed by CN=dev"),
+    ] {
+        let peer = CertBuilder::v3(name, issuer).sign(&key, signer);
+        let text = assert_refused(&context, &[&peer], "unknown-issuer").to_string();
+        assert!(text.contains(expected), "{text}");
+        let has_note = text.contains("a different certificate with that name");
+        assert_eq!(has_note, issuer == "dev", "{text}");
+    }
+}
+
 /// The error must name the CA that is missing, not an intermediate that the peer sent.
 #[test]
 fn unknown_issuer_error_names_first_missing_ca() {

@@ -7,7 +7,7 @@
 use super::error::{Feature, NotCaReason, VerifyError, unsupported};
 use super::exceptions;
 use super::path::{INTERMEDIATES_MAX, PathVerifier, check_dates};
-use super::truststore::check_v3_ca;
+use super::truststore::{check_v3_ca, is_self_signed};
 use crate::x509::certificate::{CertVersion, CertificateError, ParsedCertificate};
 use crate::x509::signature::{self, SignatureError};
 
@@ -146,7 +146,10 @@ fn missing_issuer(
             Some(ca) => format!("{} (in the chain for {})", ca.subject(), leaf.subject()),
         },
         issuer: child.issuer().to_string(),
-        anchors: anchors.len(),
+        is_self_signed: is_self_signed(child),
+        is_name_trusted: anchors
+            .iter()
+            .any(|anchor| anchor.certificate().subject() == child.issuer()),
     }
 }
 

@@ -204,7 +204,7 @@ fn missing_ca_is_reported_at_both_ends() {
     for words in [
         "because it refused 127.0.0.1:",
         "UnknownIssuer",
-        "signed by C=AU, O=Widgits, which is not among the",
+        "C=AU, O=Widgits was signed by a CA with the same name, which is not among the",
     ] {
         assert!(
             last.contains(words),
