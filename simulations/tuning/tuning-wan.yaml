@@ -16,7 +16,6 @@ nodes:
       probeTimeout: 1s
       gossipInterval: 500ms
       gossipFanout: 3
-      suspicionFloor: 9s
       failureTimeout: 30s
       syncInterval: 30s
 network: {default: {latency: 40ms..60ms}}
