@@ -138,16 +138,16 @@ async fn serve(options: &CliOptions<'_>) -> Result<(), BoxError> {
     let store = LogStore::open(&data.join("raft.redb"))?;
     let machine = StateMachine::open(store.clone())?;
     let config = Arc::new(config().validate()?);
-    let network = PeerClientFactory(node.messenger());
+    let network = PeerClientFactory(node.messenger().clone());
     let raft = Raft::new(id, config, network, store, machine.clone()).await?;
-    let _raft_handlers = network::serve(&node.messenger(), &raft);
+    let _raft_handlers = network::serve(node.messenger(), &raft);
     if options.contains_key("--found") && !raft.is_initialized().await? {
         let alone = BTreeMap::from([(id, EmptyNode {})]);
         raft.initialize(alone).await?;
     }
     let service = KvService {
         id,
-        messenger: node.messenger(),
+        messenger: node.messenger().clone(),
         raft: raft.clone(),
         machine,
     };

@@ -54,7 +54,7 @@ impl Messenger {
     ///
     /// ```
     /// # use phalanx_node as phalanx;
-    /// # async fn example(messenger: phalanx::Messenger) {
+    /// # async fn example(messenger: &phalanx::Messenger) {
     /// # let router = axum::Router::new();
     /// let listener = messenger.listener("http");
     /// let leaving = listener.leaving();
@@ -101,7 +101,7 @@ impl Messenger {
     ///
     /// ```no_run
     /// # use phalanx_node as phalanx;
-    /// # async fn example(messenger: phalanx::Messenger) -> Result<(), Box<dyn std::error::Error>> {
+    /// # async fn example(messenger: &phalanx::Messenger) -> Result<(), Box<dyn std::error::Error>> {
     /// let client = messenger.http_client("http");
     /// let response = client.get("http://broker-1/orders".parse()?).await?;
     /// # Ok(())

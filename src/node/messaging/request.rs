@@ -28,7 +28,7 @@ pub(crate) struct VerifiedSender {
 ///
 /// ```
 /// # use phalanx_node as phalanx;
-/// # async fn example(messenger: phalanx::Messenger) -> Result<(), Box<dyn std::error::Error>> {
+/// # async fn example(messenger: &phalanx::Messenger) -> Result<(), Box<dyn std::error::Error>> {
 /// let _greet = messenger.handle("greet", async |request: phalanx::Request| {
 ///     format!("hello, member {}", request.sender())
 /// });

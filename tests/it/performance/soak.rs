@@ -143,12 +143,12 @@ impl SoakCluster {
             .map(|member| member.node.addr())
             .fold(builder, |builder, addr| builder.contact_point(addr));
         let node = builder.start().await.unwrap();
-        register_handlers(&node.messenger());
+        register_handlers(node.messenger());
         let is_killed = Arc::new(AtomicBool::new(false));
         let mut workers = JoinSet::new();
         for _ in 0..WORKERS {
             let worker = TrafficGenerator {
-                messenger: node.messenger(),
+                messenger: node.messenger().clone(),
                 rng: Pcg64::seed_from_u64(self.rng.random()),
                 is_idle: self.is_idle.subscribe(),
                 is_killed: Arc::clone(&is_killed),

@@ -129,7 +129,7 @@ impl StreamBenchNodes {
 
     /// Writes `len` bytes to a new stream and returns the throughput in bytes per second.
     pub(crate) async fn copy(&self, len: usize) -> Result<f64, BoxError> {
-        let messenger = self.nodes[0].messenger();
+        let messenger = self.nodes[0].messenger().clone();
         let copying = async move {
             let mut stream = messenger.open_stream(&id(2), "bulk").await?;
             let start = Instant::now();

@@ -158,7 +158,7 @@ impl RequestBenchNodes {
         count: usize,
         len: usize,
     ) -> Result<Vec<f64>, BoxError> {
-        let messenger = self.nodes[0].messenger();
+        let messenger = self.nodes[0].messenger().clone();
         let requests = async move {
             let payload = payload(len);
             let mut times = Vec::with_capacity(count);
@@ -177,7 +177,7 @@ impl RequestBenchNodes {
         count: usize,
         len: usize,
     ) -> impl Future<Output = Result<(), BoxError>> + Send + 'static {
-        let messenger = self.nodes[0].messenger();
+        let messenger = self.nodes[0].messenger().clone();
         async move {
             let payload = payload(len);
             for _ in 0..count {

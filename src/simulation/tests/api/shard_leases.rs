@@ -50,7 +50,7 @@ struct ShardWorker {
 impl ShardWorker {
     /// Registers the lease handler and starts acquiring leases in the background.
     fn join(node: Node, variant: Variant) -> Arc<Self> {
-        let messenger = node.messenger();
+        let messenger = node.messenger().clone();
         let shards = Arc::new(Self {
             node,
             variant,

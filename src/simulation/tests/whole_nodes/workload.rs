@@ -102,7 +102,7 @@ impl Member {
         payload.resize(self.pick(&FLOOD_MESSAGE_LENS), 0);
         let payload = Bytes::from(payload);
         for _ in 0..FLOOD_MESSAGES {
-            let (messenger, payload) = (self.node.messenger(), payload.clone());
+            let (messenger, payload) = (self.node.messenger().clone(), payload.clone());
             self.spawn(async move {
                 let to = member_id(to);
                 let sent = messenger.send_with_timeout(SLOW_TIME_MAX, &to, STALLED, payload);

@@ -284,7 +284,7 @@ impl GatedJob {
         Self {
             begun: Arc::new(Semaphore::new(0)),
             gate: Arc::new(Semaphore::new(0)),
-            messenger: node.messenger(),
+            messenger: node.messenger().clone(),
         }
     }
 
@@ -321,9 +321,9 @@ async fn leave_waits_for_requests_and_streams(fixture: NodeFixture) {
     let mut feed = stores.open_stream(&id("0"), "feed").await.unwrap();
     stores.send(&id("0"), "job", "").await.unwrap();
     let calls = [
-        (&stores, "0", "job"),
-        (&messenger, "0", "job"),
-        (&messenger, "1", "slow"),
+        (stores, "0", "job"),
+        (messenger, "0", "job"),
+        (messenger, "1", "slow"),
     ];
     let calls = calls.map(|(from, to, subject)| {
         let from = from.clone();
@@ -377,7 +377,7 @@ async fn leave_cancels_requests_after_timeout(fixture: NodeFixture) {
     let work = GatedJob::new(&nodes[0]);
     let messenger = nodes[0].messenger();
     let _job = messenger.handle_with("job", work.clone(), async |work, _| work.run().await);
-    let caller = nodes[1].messenger();
+    let caller = nodes[1].messenger().clone();
     let call = tokio::spawn(async move { caller.request(&id("0"), "job", "").await });
     let _ = work.begun.acquire().await;
     let left = nodes[0].leave(Duration::from_millis(200));

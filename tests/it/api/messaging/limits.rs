@@ -139,7 +139,7 @@ impl StuckHandlerLoad {
                 .handle_with(&subject, Arc::clone(&gate), stuck)
                 .forever();
             for _ in 0..self.calls_per_subject {
-                let messenger = pair.client.messenger();
+                let messenger = pair.client.messenger().clone();
                 let to = pair.server_id();
                 let subject = subject.clone();
                 let payload = payload.clone();

@@ -32,7 +32,10 @@ async fn full_connection_buffers_at_most_100_mib(fixture: NodeFixture) {
     options.handlers_max = NonZeroUsize::MIN;
     options.request_timeout = Duration::MAX;
     let mut pair = ConnectedNodes::start(&fixture, options).await;
-    let (client, server) = (pair.client.messenger(), pair.server.messenger());
+    let (client, server) = (
+        pair.client.messenger().clone(),
+        pair.server.messenger().clone(),
+    );
     let (sender, mut accepted) = mpsc::unbounded_channel();
     let _accept = client.handle_streams("back", move |stream: IncomingStream| {
         let _ = sender.send(stream.accept());

@@ -86,7 +86,7 @@ async fn credential_rotation_fails_no_request(mut fixture: NodeFixture) {
         .iter()
         .zip(["2", "3", "1"])
         .map(|(node, next)| {
-            let messenger = node.messenger();
+            let messenger = node.messenger().clone();
             let next = id(next);
             let stop = Arc::clone(&stop);
             let replies = Arc::clone(&replies);
@@ -177,7 +177,7 @@ async fn idle_connection_closes_and_reopens_on_demand(fixture: NodeFixture) {
 /// A messenger can outlive its node, in which case its calls fail instead of hanging.
 async fn messenger_does_not_keep_node_alive(fixture: NodeFixture) {
     let (one, two) = fixture.pair().await;
-    let messenger = two.messenger();
+    let messenger = two.messenger().clone();
     let _echo = messenger.handle("echo", echo);
     drop(two);
     until(|| {
