@@ -49,7 +49,7 @@ pub(super) async fn remove(
         let text = format!("metadata key {key:?} is not set on this node");
         return Err(ApiError::new(StatusCode::NOT_FOUND, text));
     }
-    let removed = context.node.update_metadata([(key, None::<&[u8]>)]).await;
+    let removed = context.node.remove_metadata(&key).await;
     local_metadata(&context, removed)
 }
 
