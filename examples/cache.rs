@@ -62,7 +62,7 @@ impl Cache {
         let live = self.node.live();
         let owner = live.owner(key).ok_or("no live members")?;
         let messenger = self.node.messenger();
-        let value = messenger.request(owner.id(), "get", key.to_owned()).await?;
+        let value = messenger.request(owner, "get", key.to_owned()).await?;
         Ok(String::from_utf8(value.into())?)
     }
 }

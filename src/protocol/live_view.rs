@@ -367,9 +367,9 @@ impl LiveMember {
 }
 
 /// Lets you pass a member to functions that accept an id.
-impl AsRef<MemberId> for LiveMember {
-    fn as_ref(&self) -> &MemberId {
-        &self.id
+impl AsRef<str> for LiveMember {
+    fn as_ref(&self) -> &str {
+        self.id.as_str()
     }
 }
 

@@ -107,16 +107,25 @@ impl FromStr for MemberId {
     }
 }
 
-impl Borrow<str> for MemberId {
-    fn borrow(&self) -> &str {
-        &self.0
+impl TryFrom<&str> for MemberId {
+    type Error = MemberIdError;
+
+    fn try_from(text: &str) -> Result<Self, Self::Error> {
+        Self::new(text)
     }
 }
 
-/// Lets a function accept an id, a reference to an id or a member.
-impl AsRef<Self> for MemberId {
-    fn as_ref(&self) -> &Self {
-        self
+impl TryFrom<String> for MemberId {
+    type Error = MemberIdError;
+
+    fn try_from(text: String) -> Result<Self, Self::Error> {
+        Self::new(&text)
+    }
+}
+
+impl Borrow<str> for MemberId {
+    fn borrow(&self) -> &str {
+        &self.0
     }
 }
 
