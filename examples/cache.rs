@@ -6,7 +6,7 @@
 //! Members can disagree about a key's owner while the cluster is changing. Since the values here
 //! never change, the worst outcome is that one is computed twice.
 //!
-//! Run with `cargo run --example cache`.
+//! Requires the `messaging` feature. Run with `cargo run --example cache`.
 
 use std::collections::HashMap;
 use std::error::Error;

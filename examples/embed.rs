@@ -1,4 +1,6 @@
 //! Three nodes form a cluster over TLS, then leave it.
+//!
+//! Requires the `testing` feature. Run with `cargo run --example embed`.
 
 use phalanx::testing::node;
 

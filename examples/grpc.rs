@@ -1,7 +1,7 @@
 //! Serves gRPC over Phalanx. Clients address the service by member id, and it needs no port or
 //! certificate of its own.
 //!
-//! Run with `cargo run --example grpc`.
+//! Requires the `http` and `testing` features. Run with `cargo run --example grpc`.
 
 use std::error::Error;
 use std::time::Duration;

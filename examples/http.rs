@@ -1,7 +1,7 @@
 //! Serves an axum router over Phalanx. Clients address it by member id, and it needs no port or
 //! certificate of its own.
 //!
-//! Run with `cargo run --example http`.
+//! Requires the `http` and `testing` features. Run with `cargo run --example http`.
 
 use std::error::Error;
 use std::time::Duration;

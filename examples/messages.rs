@@ -1,6 +1,6 @@
 //! Sends requests, one-way messages and broadcasts to other members, addressing them by id.
 //!
-//! Run with `cargo run --example messages`.
+//! Requires the `messaging` and `testing` features. Run with `cargo run --example messages`.
 
 use std::error::Error;
 use std::sync::Arc;

@@ -1,7 +1,8 @@
 //! Monitors an embedded node through your application's Prometheus registry and the built-in
 //! dashboard.
 //!
-//! Run with `cargo run --example metrics`, then open the URLs that it prints.
+//! Requires the `admin` feature. Run with `cargo run --example metrics`, then open the URLs that it
+//! prints.
 
 use std::error::Error;
 use std::time::Duration;

@@ -1,6 +1,6 @@
 //! Uploads bulk data to another member over a byte stream, which works much like a socket.
 //!
-//! Run with `cargo run --example streams`.
+//! Requires the `messaging` and `testing` features. Run with `cargo run --example streams`.
 
 use std::error::Error;
 use std::time::Duration;

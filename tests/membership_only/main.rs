@@ -1,4 +1,4 @@
-//! A cluster member built with `default-features = false`, run by
+//! A cluster member built without the `messaging` feature, run by
 //! `tests/it/api/membership_only.rs`.
 //!
 //! It has a package of its own because Cargo unifies features within a build. It joins as `lean`,

@@ -20,7 +20,7 @@ fn build() -> String {
         .expect("cargo should report the executable")
 }
 
-#[ignore = "it builds the library again without default features"]
+#[ignore = "it builds the library again without messaging"]
 #[tokio::test(flavor = "multi_thread")]
 async fn membership_only_build_works_beside_full_nodes() {
     let program = build();

@@ -57,6 +57,27 @@ fn readme_gives_command_for_every_example() {
 }
 
 #[test]
+fn examples_name_their_required_features() {
+    let manifest = fs::read_to_string(repository().join("Cargo.toml")).unwrap();
+    for (name, path) in example_names().zip(example_files()) {
+        let declaration = format!("name = \"{name}\"\nrequired-features = ");
+        let source = fs::read_to_string(path).unwrap();
+        assert_eq!(
+            quoted_between(&source, "//! Requires the ", '.'),
+            quoted_between(&manifest, &declaration, ']'),
+            "features of `{name}`"
+        );
+    }
+}
+
+/// Returns the quoted words between `start` and `end`, or nothing if `start` is missing.
+fn quoted_between<'a>(text: &'a str, start: &str, end: char) -> Vec<&'a str> {
+    let (_, rest) = text.split_once(start).unwrap_or_default();
+    let (list, _) = rest.split_once(end).unwrap_or_default();
+    list.split(['`', '"']).skip(1).step_by(2).collect()
+}
+
+#[test]
 #[ignore = "slow; run by `.ci/run examples`"]
 fn examples_print_documented_output() {
     let directory = TempDir::new().unwrap();

@@ -112,7 +112,7 @@ fn docs_list_every_feature() {
     let (features, _) = features.split_once("\n[").unwrap();
     let declared: Vec<_> = features
         .lines()
-        .filter(|line| line.starts_with(char::is_alphabetic) && !line.starts_with("default"))
+        .filter(|line| line.starts_with(char::is_alphabetic))
         .map(|line| line.split(' ').next().unwrap())
         .collect();
 
