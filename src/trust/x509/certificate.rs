@@ -149,14 +149,14 @@ pub enum CertificateError {
 const RENEWAL_MARGIN_MAX: Duration = Duration::from_secs(30 * 86_400);
 
 impl ValidityPeriod {
-    /// Returns when renewal is due: 30 days before expiry or with a quarter of the lifetime left,
+    /// Returns when renewal is due: 30 days before expiry or with a twelfth of the lifetime left,
     /// whichever is later.
     ///
-    /// Automated issuers renew with a third of the lifetime left, so they normally renew before
-    /// this time.
+    /// Automated issuers commonly renew with between a third and a tenth of the lifetime left, so
+    /// they only miss this time if something is wrong.
     pub(crate) fn renew_by(self) -> Timestamp {
         let lifetime = self.not_after.saturating_since(self.not_before);
-        self.not_after - RENEWAL_MARGIN_MAX.min(lifetime / 4)
+        self.not_after - RENEWAL_MARGIN_MAX.min(lifetime / 12)
     }
 
     /// Returns the intersection of two periods, or `None` if they don't overlap.
