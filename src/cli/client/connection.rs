@@ -1,6 +1,7 @@
 //! Connects to a management port and loads the token for it.
 
 use std::env;
+use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
@@ -13,13 +14,13 @@ use hyper::http::uri::Scheme;
 use hyper_util::rt::TokioIo;
 use rustls::pki_types::ServerName;
 use rustls::version::TLS13;
-use rustls::{ClientConfig, RootCertStore};
+use rustls::{CertificateError, ClientConfig, RootCertStore};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpStream, lookup_host};
 use tokio_rustls::TlsConnector;
 use zeroize::Zeroizing;
 
-use super::{ClientError, ClientErrorKind};
+use super::{ClientError, ClientErrorKind, WRONG_PORT_HELP};
 use crate::term::error::ErrorReport;
 use crate::term::output::one_line;
 use phalanx_config::source::read_text;
@@ -81,10 +82,32 @@ pub(super) async fn open(
         .map_err(|error| ClientErrorKind::InvalidRequest(error.to_string().into()))?;
     let secured = TlsConnector::from(config).connect(name, stream).await;
     http_handshake(secured.map_err(|error| {
-        let help = format!("point {CA_VAR} at the CA that signed the port's certificate");
+        let help = tls_help(&error);
         ClientErrorKind::NoResponse(ErrorReport::new(error.to_string(), help))
     })?)
     .await
+}
+
+/// Suggests a remedy for a failed TLS handshake.
+fn tls_help(error: &io::Error) -> String {
+    let cause = error.get_ref().and_then(|cause| cause.downcast_ref());
+    let Some(rustls::Error::InvalidCertificate(cause)) = cause else {
+        return format!("{WRONG_PORT_HELP} and that it serves https with TLS 1.3");
+    };
+    match cause {
+        CertificateError::Expired | CertificateError::ExpiredContext { .. } => {
+            "renew the management port's certificate (management.server.ssl), which the node will \
+             reload, or correct this machine's clock"
+                .to_owned()
+        }
+        CertificateError::NotValidYet | CertificateError::NotValidYetContext { .. } => {
+            "check the clocks on this machine and on the certificate's issuer".to_owned()
+        }
+        CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. } => {
+            "use a host name from the port's certificate in --admin".to_owned()
+        }
+        _ => format!("point {CA_VAR} at the CA that signed the port's certificate"),
+    }
 }
 
 async fn http_handshake(
