@@ -122,6 +122,10 @@ impl Authorizer {
         *self.token.write() = Some(token);
     }
 
+    pub(super) fn has_token(&self) -> bool {
+        self.token.read().is_some()
+    }
+
     pub(super) fn authorize(
         &self,
         client: HttpClientInfo,

@@ -153,6 +153,8 @@ impl IntoResponse for SseResponse {
             Some((Ok::<_, Infallible>(event), cursor))
         });
         let heartbeat = KeepAlive::new().interval(HEARTBEAT_INTERVAL);
-        Sse::new(events).keep_alive(heartbeat).into_response()
+        // By default, nginx would hold events back until its buffer is full.
+        let headers = [("x-accel-buffering", "no")];
+        (headers, Sse::new(events).keep_alive(heartbeat)).into_response()
     }
 }

@@ -6,19 +6,25 @@ const RESPONSE_TIMEOUT = 8_000;
 const IDLE_TIMEOUT = 40_000;
 
 class HttpError extends Error {
-  constructor(status, text) {
+  constructor({ status, headers }, text) {
     super(text);
     this.status = status;
+    // The status isn't enough to go by, since a proxy may have its own login.
+    this.needsToken = headers.get("WWW-Authenticate") === "Bearer";
   }
 }
 
 async function request(path, signal) {
   const token = sessionStorage.getItem(TOKEN);
   const headers = token ? { Authorization: `Bearer ${token}` } : {};
-  const response = await fetch(path, { headers, signal, cache: "no-store", credentials: "omit" });
+  // `fetch` rejects URLs that contain a password, as the page's own URL might.
+  const url = new URL(path, location.origin + location.pathname);
+  const response = await fetch(url, { headers, signal, cache: "no-store" });
   if (response.ok) return response;
-  const text = await response.json().then((view) => view.error, () => response.statusText);
-  throw new HttpError(response.status, text);
+  // The node's own errors are JSON.
+  const fallback = response.status === 401 ? "a proxy requires a login; reload the page" : `HTTP ${response.status}`;
+  const text = await response.json().then((view) => view.error, () => fallback);
+  throw new HttpError(response, text);
 }
 
 async function getJson(path, timeout = RESPONSE_TIMEOUT) {

@@ -49,7 +49,7 @@ async function poll() {
     drawAll();
     drawLink(null);
   } catch (error) {
-    if (error.status === 401) return lock();
+    if (error.needsToken) return lock();
     drawLink(error.name === "TimeoutError" ? "timed out" : error.message);
   } finally {
     isPolling = false;
@@ -90,7 +90,7 @@ async function streamEvents() {
       streaming = true;
       for await (const message of messages(last)) last = handleMessage(message) ?? last;
     } catch (error) {
-      if (error.status === 401) lock();
+      if (error.needsToken) lock();
     }
     streaming = false;
     await new Promise((resolve) => setTimeout(resolve, POLL));
@@ -143,7 +143,7 @@ byId("check-pairs").addEventListener("click", async ({ target }) => {
     view.peerChecks = { pairs: await getJson("doctor", DOCTOR), at: Date.now() };
     drawAll();
   } catch (error) {
-    if (error.status === 401) lock();
+    if (error.needsToken) lock();
     setText("check-result", capital(error.message));
   }
   target.disabled = false;

@@ -521,6 +521,7 @@ impl EventStreamClient {
             assert_ne!(reader.read_line(&mut head).unwrap(), 0, "{head}");
         }
         assert!(head.contains("text/event-stream"), "{head}");
+        assert!(head.contains("x-accel-buffering: no"), "{head}");
         Self(reader)
     }
 

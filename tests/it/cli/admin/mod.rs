@@ -5,3 +5,4 @@ mod certificate;
 pub(super) mod dashboard;
 pub(super) mod http_api;
 mod metrics_scraping;
+mod reverse_proxy;
