@@ -1,7 +1,7 @@
 //! Describes a failed run, both as text and as an HTML report.
 
 use std::fmt::Write as _;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 use std::{env, fs, io};
 
@@ -148,10 +148,7 @@ impl FailedRun {
             shown_until: Some(self.last_change() + IDLE_TIME_SHOWN),
             ..HtmlReportMeta::default()
         };
-        // Tests run from `target/debug/deps`, and examples from `target/debug/examples`.
-        let program = env::current_exe()?;
-        let directory = program.ancestors().nth(2).unwrap_or(&program);
-        let directory = directory.join("phalanx-reports");
+        let directory = report_directory(&env::current_exe()?);
         fs::create_dir_all(&directory)?;
         let name = test
             .replace("::", "-")
@@ -162,6 +159,32 @@ impl FailedRun {
     }
 }
 
+/// Reports go at the top of the build directory, which Cargo tags as a cache. If there is no tag,
+/// they go next to the program.
+fn report_directory(program: &Path) -> PathBuf {
+    const NAME: &str = "phalanx-reports";
+    program
+        .ancestors()
+        .find(|directory| directory.join("CACHEDIR.TAG").exists())
+        .map_or_else(|| program.with_file_name(NAME), |build| build.join(NAME))
+}
+
 const fn is_log(entry: &TranscriptEntry) -> bool {
     matches!(entry, TranscriptEntry::Log { .. })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn report_directory_ignores_build_layout() {
+        let target = tempfile::tempdir().unwrap();
+        let target = target.path();
+        fs::write(target.join("CACHEDIR.TAG"), "").unwrap();
+        for program in ["debug/deps/shop-1f", "debug/build/shop/1f/out/shop-1f"] {
+            let directory = report_directory(&target.join(program));
+            assert_eq!(directory, target.join("phalanx-reports"));
+        }
+    }
 }

@@ -6,24 +6,11 @@ use phalanx::{MemberId, MemberState, MessageError, RefusalCode};
 
 use crate::support::{ChildProcess, NodeFixture, TIMEOUT, cargo, until};
 
-/// Builds only that package, so that no other package can enable the feature.
-fn build() -> String {
-    let mut build = cargo("build");
-    build.args(["--package", "membership_only", "--message-format", "json"]);
-    let output = build.output().unwrap();
-    let log = String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.success(), "{log}");
-    let messages = serde_json::Deserializer::from_slice(&output.stdout);
-    messages
-        .into_iter::<serde_json::Value>()
-        .find_map(|message| Some(message.unwrap()["executable"].as_str()?.to_owned()))
-        .expect("cargo should report the executable")
-}
-
 #[ignore = "it builds the library again without messaging"]
 #[tokio::test(flavor = "multi_thread")]
 async fn membership_only_build_works_beside_full_nodes() {
-    let program = build();
+    // Build only that package, so that no other package can enable the feature.
+    let program = cargo::executable(&["--package", "membership_only"]);
     let nodes = NodeFixture::tls();
     let contact = nodes.start("contact", None).await;
     nodes.issue("voter");

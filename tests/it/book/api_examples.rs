@@ -4,17 +4,18 @@
 //! `phalanx`, so a hidden first line aliases their own package instead. This test strips that line,
 //! along with the hidden call that runs the example.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 use std::process::Command;
 
 use phalanx_test_support::repository;
 use regex_lite::Regex;
-use serde_json::Value;
 
 use crate::support::cargo;
 
 #[test]
+#[ignore = "calls rustc directly; run by `.ci/run examples`"]
 fn api_examples_compile_against_phalanx() {
     let mut examples = Vec::new();
     collect(&repository().join("src"), &mut examples);
@@ -36,11 +37,8 @@ fn api_examples_compile_against_phalanx() {
         "--emit=metadata",
         "-Awarnings",
     ]);
-    let binary = Path::new(env!("CARGO_BIN_EXE_phalanx"));
-    rustc.arg("-L").arg(binary.with_file_name("deps"));
-    for (name, file) in libraries(&["axum", "phalanx", "tokio", "tonic", "tonic_health"]) {
-        rustc.arg(format!("--extern={name}={file}"));
-    }
+    let libraries = ["axum", "phalanx", "tokio", "tonic", "tonic_health"];
+    add_libraries(&mut rustc, &libraries);
     let output = rustc.arg(source).current_dir(&directory).output().unwrap();
     assert!(
         output.status.success(),
@@ -75,27 +73,21 @@ fn collect(directory: &Path, examples: &mut Vec<String>) {
     }
 }
 
-/// Returns the rlib paths for the named libraries, which `cargo test` has already built for the
-/// examples.
-fn libraries(names: &[&str]) -> Vec<(String, String)> {
-    let mut build = cargo("build");
-    build.args(["--example", "embed", "--message-format=json"]);
-    let output = build.output().unwrap();
-    assert!(
-        output.status.success(),
-        "{}",
-        String::from_utf8_lossy(&output.stderr)
-    );
-    let library = |line: &str| {
-        let message: Value = serde_json::from_str(line).unwrap();
-        let name = message["target"]["name"].as_str()?;
-        let file = message["filenames"][0].as_str()?;
-        (names.contains(&name) && file.ends_with(".rlib"))
-            .then(|| (name.to_owned(), file.to_owned()))
-    };
-    String::from_utf8(output.stdout)
-        .unwrap()
-        .lines()
-        .filter_map(library)
-        .collect()
+/// Lets `rustc` use the named libraries, which `cargo test` has already built for the examples.
+fn add_libraries(rustc: &mut Command, names: &[&str]) {
+    let mut directories = BTreeSet::new();
+    let artifacts = cargo::build(&["--example", "embed"]);
+    for artifact in &artifacts {
+        let name = artifact["target"]["name"].as_str().unwrap();
+        for file in artifact["filenames"].as_array().unwrap() {
+            let file = file.as_str().unwrap();
+            directories.insert(Path::new(file).parent().unwrap());
+            if names.contains(&name) {
+                rustc.arg(format!("--extern={name}={file}"));
+            }
+        }
+    }
+    for directory in directories {
+        rustc.arg(format!("-Ldependency={}", directory.display()));
+    }
 }

@@ -3,6 +3,7 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 
 use phalanx_test_support::repository;
 use tempfile::TempDir;
@@ -30,11 +31,7 @@ fn example_names() -> impl Iterator<Item = String> {
 }
 
 fn spawn_example(name: &str, directory: &Path) -> ChildProcess {
-    // Build first, so that compiling doesn't count towards any timeout.
-    let args = ["--quiet", "--example", name];
-    let build = cargo("build").args(args).output().unwrap();
-    assert!(build.status.success(), "{build:?}");
-    ChildProcess::spawn(name, cargo("run").args(args), directory)
+    ChildProcess::spawn(name, &mut Command::new(cargo::example(name)), directory)
 }
 
 /// Returns the lines that the book shows below an example's command.

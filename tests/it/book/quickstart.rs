@@ -5,12 +5,13 @@
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::path::Path;
 use std::process::Command;
 
+use serde_json::Value;
 use tempfile::TempDir;
 
 use super::page::pages;
+use crate::support::cargo;
 use phalanx_test_support::repository;
 
 const PAGE: &str = "docs/howto/embed.md";
@@ -24,9 +25,7 @@ fn block<'a>(page: &'a str, language: &str) -> &'a str {
 /// Runs the identical program in `examples/` to avoid building it twice.
 #[test]
 fn embed_example_prints_documented_output() {
-    let mut run = crate::support::cargo("run");
-    run.args(["--quiet", "--example", "embed"]);
-    let output = run.output().unwrap();
+    let output = Command::new(cargo::example("embed")).output().unwrap();
     let example = fs::read_to_string(repository().join("examples/embed.rs")).unwrap();
     let page = fs::read_to_string(repository().join(PAGE)).unwrap();
     let program = block(&page, "rust");
@@ -93,15 +92,15 @@ fn examples_build_with_documented_dependencies() {
     }
     assert!(count >= 9, "expected at least 9 programs, found {count}");
 
-    let target = Path::new(env!("CARGO_BIN_EXE_phalanx")).ancestors().nth(2);
+    let metadata = cargo::run(&["metadata", "--no-deps", "--format-version=1"]);
+    let metadata: Value = serde_json::from_str(&metadata).unwrap();
+    let target = metadata["target_directory"].as_str().unwrap();
+    let manifest = workspace.path().join("Cargo.toml");
     for packages in builds.values() {
-        let mut check = Command::new(env!("CARGO"));
-        check.args(["check", "--quiet", "--offline"]);
-        check.args(packages.iter().flat_map(|name| ["--package", name]));
-        check.env("CARGO_TARGET_DIR", target.unwrap());
-        let output = check.current_dir(&workspace).output().unwrap();
-        let errors = String::from_utf8_lossy(&output.stderr);
-        assert!(output.status.success(), "{errors}");
+        let mut check = vec!["check", "--quiet", "--target-dir", target];
+        check.extend(["--manifest-path", manifest.to_str().unwrap()]);
+        check.extend(packages.iter().flat_map(|name| ["--package", name]));
+        cargo::run(&check);
     }
 }
 

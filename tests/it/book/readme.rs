@@ -48,16 +48,13 @@ fn readme_program_follows_the_brokers() {
 
     // Build first, since Cargo may have to wait for another build and that shouldn't count towards
     // a timeout.
-    let built = cargo("build").args(["--example", "follow"]).output();
-    assert!(built.as_ref().unwrap().status.success(), "{built:?}");
-    let binary = Path::new(env!("CARGO_BIN_EXE_phalanx"));
+    let mut follow = Command::new(cargo::example("follow"));
     let dir = TempDir::new().unwrap();
-    let mut certs = Command::new(binary);
+    let mut certs = Command::new(env!("CARGO_BIN_EXE_phalanx"));
     certs.current_dir(&dir).args(["certs", "dev", "certs"]);
     assert!(certs.output().unwrap().status.success());
     let contact = *free_ports(2).start();
     let brokers = [0, 1].map(|id| start_broker(id, contact, dir.path()));
-    let mut follow = Command::new(binary.with_file_name("examples").join("follow"));
     follow.current_dir(&dir).args(["app", "127.0.0.1:0"]);
     follow.arg(format!("127.0.0.1:{contact}"));
     let program = ChildProcess::spawn("follow", &mut follow, dir.path());

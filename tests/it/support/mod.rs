@@ -2,6 +2,7 @@
 //! and driving browsers.
 
 pub(crate) mod browser;
+pub(crate) mod cargo;
 mod nodes;
 mod ports;
 mod process;
@@ -10,7 +11,7 @@ pub(crate) mod webdriver;
 
 pub(crate) use nodes::{NodeFixture, TestRuntime, node_tests};
 pub(crate) use ports::free_ports;
-pub(crate) use process::{ChildProcess, cargo, send_signal};
+pub(crate) use process::{ChildProcess, send_signal};
 pub(crate) use wait::{TIMEOUT, until, wait_until, with_timeout};
 
 use phalanx_common::Timestamp;

@@ -6,8 +6,6 @@ use std::process::{Child, Command, ExitStatus, Stdio};
 use std::thread;
 use std::time::Duration;
 
-use phalanx_test_support::repository;
-
 use super::wait_until;
 
 /// Sends a signal such as `TERM` to a process, or to a process group if `target` is negative.
@@ -17,17 +15,6 @@ pub(crate) fn send_signal(signal: &str, target: i64) -> bool {
     let mut shell = Command::new("sh");
     shell.args(["-c", &format!("kill -s {signal} -- {target}")]);
     shell.output().unwrap().status.success()
-}
-
-/// Returns a Cargo command for this repository. It uses the same profile as the tests in order to
-/// reuse the examples and libraries that `cargo test` has built.
-pub(crate) fn cargo(subcommand: &str) -> Command {
-    let is_debug = cfg!(debug_assertions);
-    let mut cargo = Command::new(env!("CARGO"));
-    cargo.arg(subcommand).arg("--manifest-path");
-    cargo.arg(repository().join("Cargo.toml"));
-    cargo.args(["--profile", if is_debug { "test" } else { "release" }]);
-    cargo
 }
 
 /// A running process whose output is captured to files.
