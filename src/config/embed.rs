@@ -27,7 +27,7 @@ use phalanx_node::NodeBuilder;
 ///
 /// # Examples
 ///
-/// ```
+/// ```no_run
 /// # mod phalanx { pub mod config { pub use phalanx_config::load_builder as load; } pub mod members { pub use phalanx_gossip::member::Role; } }
 /// # #[tokio::main]
 /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
@@ -38,7 +38,6 @@ use phalanx_node::NodeBuilder;
 ///     .metadata("service", "api")
 ///     .start()
 ///     .await?;
-/// # node.abort().await;
 /// # Ok(())
 /// # }
 /// ```

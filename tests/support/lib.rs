@@ -14,10 +14,10 @@ mod skip;
 use std::path::Path;
 
 pub use certificates::{TestCa, TestCertificate};
-pub use child::{assert_child_passes, child_test, in_own_process, is_child_test};
+pub use child::{assert_child_passes, child_test, in_own_process, is_child_test, isolated_command};
 pub use doc_tables::assert_doc_table;
 pub use seeds::{quick_or_full, seeds};
-pub use skip::{is_installed, require, require_open_files, skip};
+pub use skip::{require, require_open_files, skip};
 
 /// Returns the repository's root directory.
 #[must_use]

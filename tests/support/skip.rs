@@ -1,8 +1,9 @@
 //! Reporting for tests that can't run on this machine.
 
 use std::io::{self, Write};
-use std::process::{Command, Stdio};
 use std::thread;
+
+use crate::isolated_command;
 
 /// Reports that all or part of the current test is being skipped because this machine lacks
 /// something. `missing` completes the line `skipped: TEST needs …`.
@@ -19,14 +20,14 @@ pub fn skip(missing: &str) {
     io::stderr().write_all(line.as_bytes()).unwrap();
 }
 
-/// Returns whether `program` is installed, reporting a [`skip`] if it isn't.
+/// Returns whether `program` is usable, reporting a [`skip`] if it isn't.
 #[must_use]
 pub fn require(program: &str) -> bool {
-    let is_installed = is_installed(program);
-    if !is_installed {
+    let is_usable = is_usable(program);
+    if !is_usable {
         skip(&format!("the program {program}"));
     }
-    is_installed
+    is_usable
 }
 
 /// Raises this process's open file limit to at least `count`. If that isn't permitted, reports a
@@ -50,18 +51,35 @@ pub fn require_open_files(count: u64) -> bool {
     true
 }
 
-/// Returns whether `program` is installed.
-///
-/// For `openssl`, only OpenSSL 3 or later counts, since the LibreSSL that ships with macOS lacks
-/// options that the tests use.
-#[must_use]
-pub fn is_installed(program: &str) -> bool {
-    let mut command = Command::new(program);
-    command.stdin(Stdio::null());
-    if program != "openssl" {
-        return command.arg("--version").output().is_ok();
+/// Returns whether `program` is installed and works, as opposed to being a placeholder.
+fn is_usable(program: &str) -> bool {
+    let args: &[&str] = match program {
+        "awk" => &["BEGIN { print 1 }"],
+        "ip" => &["-V"],
+        "openssl" => &["version"],
+        "sh" => &["-c", "echo 1"],
+        _ => &["--version"],
+    };
+    let Ok(output) = isolated_command(program).args(args).output() else {
+        return false;
+    };
+    let text = [output.stdout, output.stderr].concat();
+    let is_expected = match program {
+        // Older versions and the LibreSSL that ships with macOS lack options that the tests use.
+        "openssl" => text.starts_with(b"OpenSSL ") && !text.starts_with(b"OpenSSL 1."),
+        _ => !text.is_empty(),
+    };
+    output.status.success() && is_expected
+}
+
+#[cfg(all(test, unix))]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn failing_program_is_not_usable() {
+        assert!(is_usable("sh"));
+        assert!(!is_usable("false"));
+        assert!(!is_usable("no-such-program"));
     }
-    command.arg("version").output().is_ok_and(|output| {
-        output.stdout.starts_with(b"OpenSSL ") && !output.stdout.starts_with(b"OpenSSL 1.")
-    })
 }

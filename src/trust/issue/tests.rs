@@ -1,8 +1,8 @@
 use std::fs;
 use std::path::PathBuf;
-use std::process::Command;
 use std::time::Duration;
 
+use phalanx_test_support::isolated_command;
 use tempfile::TempDir;
 
 use super::*;
@@ -315,7 +315,7 @@ fn csr_is_signed_for_every_usable_key() {
     let directory = CaDirectory::new();
     let ca = new_ca();
     let openssl = |arguments: &str| {
-        let mut command = Command::new("openssl");
+        let mut command = isolated_command("openssl");
         command.args(arguments.split(' '));
         let output = command.current_dir(directory.directory.path()).output();
         output.is_ok_and(|output| output.status.success())

@@ -275,7 +275,7 @@ mod native_store {
                 let store = tempfile::NamedTempFile::new().unwrap();
                 let mut child = child_test(&[]);
                 child.env("SSL_CERT_FILE", store.path());
-                assert_child_passes(child.env_remove("SSL_CERT_DIR"));
+                assert_child_passes(&mut child);
                 return None;
             }
             let [own_key, int_key, root_key] = [(); 3].map(|()| TestKey::new());

@@ -6,9 +6,13 @@ use std::fs;
 use phalanx::members::Role;
 use phalanx::simulation::for_each_seed;
 use phalanx::{NodeBuilder, config};
-use phalanx_test_support::{assert_child_passes, child_test};
+use phalanx_test_support::{assert_child_passes, child_test, in_own_process, is_child_test};
 
 fn load(role: Role, yaml: &str) -> Result<NodeBuilder, config::ConfigError> {
+    assert!(
+        is_child_test(),
+        "loading reads the environment; use `in_own_process`"
+    );
     let file = tempfile::NamedTempFile::new().unwrap();
     fs::write(&file, yaml).unwrap();
     config::load(role, Some(file.path()))
@@ -16,36 +20,42 @@ fn load(role: Role, yaml: &str) -> Result<NodeBuilder, config::ConfigError> {
 
 #[test]
 fn builder_overrides_loaded_settings() {
-    let yaml = "zeebe.broker:\n  network.host: 10.0.0.1\n  \
+    in_own_process(|| {
+        let yaml = "zeebe.broker:\n  network.host: 10.0.0.1\n  \
         cluster: {nodeId: 2, clusterSize: 3, clusterName: shop, initialContactPoints: a:1}";
-    let config = load(Role::Broker, yaml)
-        .unwrap()
-        .bind("10.0.0.2:1")
-        .voters(["a"])
-        .contact_point("b:2")
-        .config()
-        .unwrap();
-    assert_eq!(config.member_id.unwrap().as_str(), "2");
-    assert_eq!(config.cluster_name, "shop");
-    assert_eq!(
-        config.advertised_host, None,
-        "`bind` should clear the advertised host taken from the file"
-    );
-    assert_eq!(config.voters, ["a".parse::<phalanx::MemberId>().unwrap()]);
-    assert_eq!(config.contact_points.len(), 2);
+        let config = load(Role::Broker, yaml)
+            .unwrap()
+            .bind("10.0.0.2:1")
+            .voters(["a"])
+            .contact_point("b:2")
+            .config()
+            .unwrap();
+        assert_eq!(config.member_id.unwrap().as_str(), "2");
+        assert_eq!(config.cluster_name, "shop");
+        assert_eq!(
+            config.advertised_host, None,
+            "`bind` should clear the advertised host taken from the file"
+        );
+        assert_eq!(config.voters, ["a".parse::<phalanx::MemberId>().unwrap()]);
+        assert_eq!(config.contact_points.len(), 2);
+    });
 }
 
 #[test]
 fn loaded_gateway_needs_no_member_id() {
-    let config = load(Role::Gateway, "").unwrap().config().unwrap();
-    assert_eq!((config.role, config.member_id), (Role::Gateway, None));
+    in_own_process(|| {
+        let config = load(Role::Gateway, "").unwrap().config().unwrap();
+        assert_eq!((config.role, config.member_id), (Role::Gateway, None));
+    });
 }
 
 #[test]
 fn load_error_is_readable_when_returned_from_main() {
-    let error = load(Role::Broker, "zeebe.broker.cluster.token: ''").unwrap_err();
-    assert_eq!(format!("{error:?}"), error.to_string());
-    assert!(error.to_string().contains("zeebe.broker.cluster.token"));
+    in_own_process(|| {
+        let error = load(Role::Broker, "zeebe.broker.cluster.token: ''").unwrap_err();
+        assert_eq!(format!("{error:?}"), error.to_string());
+        assert!(error.to_string().contains("zeebe.broker.cluster.token"));
+    });
 }
 
 /// Setting the variable in this process would affect other tests, so the test reruns itself in a
@@ -53,9 +63,9 @@ fn load_error_is_readable_when_returned_from_main() {
 #[test]
 fn load_reads_process_environment() {
     const NAME: &str = "ZEEBE_BROKER_CLUSTER_CLUSTERNAME";
-    if let Ok(name) = std::env::var(NAME) {
+    if is_child_test() {
         let builder = load(Role::Broker, "zeebe.broker.cluster.clusterName: in-file").unwrap();
-        assert_eq!(builder.config().unwrap().cluster_name, name);
+        assert_eq!(builder.config().unwrap().cluster_name, "in-variable");
         return;
     }
     assert_child_passes(child_test(&[]).env(NAME, "in-variable"));

@@ -1,8 +1,7 @@
 //! Runs a member that was built without the `messaging` feature in a TLS cluster of full nodes.
 
-use std::process::Command;
-
 use phalanx::{MemberId, MemberState, MessageError, RefusalCode};
+use phalanx_test_support::isolated_command;
 
 use crate::support::{ChildProcess, NodeFixture, TIMEOUT, cargo, until};
 
@@ -19,7 +18,7 @@ async fn membership_only_build_works_beside_full_nodes() {
     let voter = voter.start().await.unwrap();
 
     nodes.issue("lean");
-    let mut command = Command::new(program);
+    let mut command = isolated_command(program);
     command.arg(contact.addr().to_string());
     command.args(nodes.files("lean"));
     let logs = tempfile::tempdir().unwrap();

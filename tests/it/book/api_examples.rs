@@ -9,7 +9,7 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-use phalanx_test_support::repository;
+use phalanx_test_support::{isolated_command, repository};
 use regex_lite::Regex;
 
 use crate::support::cargo;
@@ -30,7 +30,7 @@ fn api_examples_compile_against_phalanx() {
     let functions = functions.map(|(number, code)| format!("fn example{number}() {{\n{code}}}\n"));
     fs::write(&source, functions.collect::<String>()).unwrap();
 
-    let mut rustc = Command::new(Path::new(env!("CARGO")).with_file_name("rustc"));
+    let mut rustc = isolated_command(Path::new(env!("CARGO")).with_file_name("rustc"));
     rustc.args([
         "--edition=2024",
         "--crate-type=lib",

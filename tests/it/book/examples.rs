@@ -3,9 +3,8 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 
-use phalanx_test_support::repository;
+use phalanx_test_support::{isolated_command, repository};
 use tempfile::TempDir;
 
 use super::page::pages;
@@ -31,7 +30,7 @@ fn example_names() -> impl Iterator<Item = String> {
 }
 
 fn spawn_example(name: &str, directory: &Path) -> ChildProcess {
-    ChildProcess::spawn(name, &mut Command::new(cargo::example(name)), directory)
+    ChildProcess::spawn(name, &mut isolated_command(cargo::example(name)), directory)
 }
 
 /// Returns the lines that the book shows below an example's command.

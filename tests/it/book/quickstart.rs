@@ -5,14 +5,13 @@
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::process::Command;
 
 use serde_json::Value;
 use tempfile::TempDir;
 
 use super::page::pages;
 use crate::support::cargo;
-use phalanx_test_support::repository;
+use phalanx_test_support::{isolated_command, repository};
 
 const PAGE: &str = "docs/howto/embed.md";
 
@@ -25,7 +24,7 @@ fn block<'a>(page: &'a str, language: &str) -> &'a str {
 /// Runs the identical program in `examples/` to avoid building it twice.
 #[test]
 fn embed_example_prints_documented_output() {
-    let output = Command::new(cargo::example("embed")).output().unwrap();
+    let output = isolated_command(cargo::example("embed")).output().unwrap();
     let example = fs::read_to_string(repository().join("examples/embed.rs")).unwrap();
     let page = fs::read_to_string(repository().join(PAGE)).unwrap();
     let program = block(&page, "rust");

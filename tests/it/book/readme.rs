@@ -3,9 +3,8 @@
 
 use std::fs;
 use std::path::Path;
-use std::process::Command;
 
-use phalanx_test_support::repository;
+use phalanx_test_support::{isolated_command, repository};
 use tempfile::TempDir;
 
 use crate::support::browser::{HeadlessBrowser, save_screenshot};
@@ -26,10 +25,9 @@ fn between<'a>(text: &'a str, before: &str, after: &str) -> &'a str {
 fn start_broker(id: u16, contact: u16, dir: &Path) -> ChildProcess {
     let readme = readme();
     let exports = readme.lines().filter_map(|it| it.strip_prefix("export "));
-    let mut broker = Command::new(env!("CARGO_BIN_EXE_phalanx"));
+    let mut broker = isolated_command(env!("CARGO_BIN_EXE_phalanx"));
     broker
         .current_dir(dir)
-        .env_clear()
         .envs(exports.map(|export| export.split_once('=').unwrap()))
         .args(["broker", "--management-port", "0", "--id", &id.to_string()])
         .args(["--bind", &format!(":{}", contact + id)])
@@ -48,9 +46,9 @@ fn readme_program_follows_the_brokers() {
 
     // Build first, since Cargo may have to wait for another build and that shouldn't count towards
     // a timeout.
-    let mut follow = Command::new(cargo::example("follow"));
+    let mut follow = isolated_command(cargo::example("follow"));
     let dir = TempDir::new().unwrap();
-    let mut certs = Command::new(env!("CARGO_BIN_EXE_phalanx"));
+    let mut certs = isolated_command(env!("CARGO_BIN_EXE_phalanx"));
     certs.current_dir(&dir).args(["certs", "dev", "certs"]);
     assert!(certs.output().unwrap().status.success());
     let contact = *free_ports(2).start();
@@ -90,7 +88,7 @@ fn browser_renders_readme_simulation_report() {
     let readme = readme();
     let scenario = between(&readme, "<<'END'\n", "END\n");
     fs::write(dir.path().join("halves.yaml"), scenario).unwrap();
-    let ran = Command::new(env!("CARGO_BIN_EXE_phalanx"))
+    let ran = isolated_command(env!("CARGO_BIN_EXE_phalanx"))
         .current_dir(&dir)
         .args(["simulate", "halves.yaml", "--report", "pages"])
         .output()

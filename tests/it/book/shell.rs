@@ -6,9 +6,9 @@ use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::{Child, Stdio};
 use std::time::Duration;
-use std::{env, fs, process, thread};
+use std::{env, fs, thread};
 
-use phalanx_test_support::{repository, require};
+use phalanx_test_support::{isolated_command, repository, require};
 use tempfile::TempDir;
 
 use super::commands::BookPageStep;
@@ -142,10 +142,9 @@ impl ShellProcess {
         let mut path = binary.parent().unwrap().as_os_str().to_owned();
         path.push(":");
         path.push(env::var_os("PATH").unwrap_or_default());
-        let shell = process::Command::new(shell)
+        let shell = isolated_command(shell)
             .arg("-s")
             .current_dir(work)
-            .env_clear()
             .env("PATH", path)
             .env("HOME", work)
             .env("TMPDIR", directory)

@@ -12,6 +12,7 @@ use std::path::Path;
 use std::process::{Command, ExitStatus};
 use std::time::Duration;
 
+use phalanx_test_support::isolated_command;
 use phalanx_trust::{DevCertificates, DevNodeFiles};
 use serde_json::Value;
 use tempfile::TempDir;
@@ -301,12 +302,10 @@ pub(crate) fn wait_for_view(brokers: &[&BrokerProcess], expected: &MemberStates)
     });
 }
 
-/// Returns a command that runs the binary with only `variables` in its environment.
+/// Returns a command that runs the binary with `variables` as its only settings.
 pub(crate) fn phalanx(variables: &[(&str, String)]) -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_phalanx"));
-    command
-        .env_clear()
-        .envs(variables.iter().map(|(name, value)| (name, value)));
+    let mut command = isolated_command(env!("CARGO_BIN_EXE_phalanx"));
+    command.envs(variables.iter().map(|(name, value)| (name, value)));
     command
 }
 

@@ -1,10 +1,11 @@
 //! Renders pages in a real headless browser, so that tests can inspect them after their scripts
 //! have run.
 
+use std::io;
 use std::path::Path;
-use std::process::{Command, Output};
+use std::process::Output;
 
-use phalanx_test_support::{is_installed, repository, skip};
+use phalanx_test_support::{isolated_command, repository, skip};
 use tempfile::TempDir;
 
 const NAMES: [&str; 4] = ["chromium", "chromium-browser", "google-chrome", "chrome"];
@@ -26,13 +27,22 @@ pub(crate) fn save_screenshot(name: &str, picture: &[u8]) {
 pub(crate) struct HeadlessBrowser(&'static str);
 
 impl HeadlessBrowser {
-    /// Finds an installed browser, or reports a skip and returns `None`.
+    /// Finds a usable browser, or reports a skip and returns `None`.
     pub(crate) fn find() -> Option<Self> {
-        let found = NAMES.into_iter().find(|name| is_installed(name));
+        let found = NAMES.into_iter().map(Self).find(Self::is_usable);
         if found.is_none() {
             skip("the program chromium");
         }
-        found.map(Self)
+        found
+    }
+
+    /// Tries a trivial page, since a snap can't read our temporary files even if it starts.
+    fn is_usable(&self) -> bool {
+        let dir = TempDir::new().unwrap();
+        let file = dir.path().join("page.html");
+        std::fs::write(&file, "<p>readable</p>").unwrap();
+        let output = self.try_run(&["--dump-dom"], &file, "");
+        output.is_ok_and(|it| String::from_utf8_lossy(&it.stdout).contains("<p>readable</p>"))
     }
 
     /// Returns the page's HTML after its scripts have run. `fragment` is the part of the URL after
@@ -53,9 +63,9 @@ impl HeadlessBrowser {
     }
 
     /// Runs the browser with name resolution disabled, so that it can only load `file`.
-    fn run(&self, options: &[&str], file: &Path, fragment: &str) -> Output {
+    fn try_run(&self, options: &[&str], file: &Path, fragment: &str) -> io::Result<Output> {
         let profile = TempDir::new().unwrap();
-        let output = Command::new(self.0)
+        isolated_command(self.0)
             .args([
                 "--headless",
                 "--no-sandbox",
@@ -67,6 +77,11 @@ impl HeadlessBrowser {
             .args(options)
             .arg(format!("file://{}#{fragment}", file.display()))
             .output()
+    }
+
+    fn run(&self, options: &[&str], file: &Path, fragment: &str) -> Output {
+        let output = self
+            .try_run(options, file, fragment)
             .expect("failed to start the browser");
         assert!(output.status.success(), "{output:?}");
         output

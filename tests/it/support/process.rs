@@ -6,13 +6,15 @@ use std::process::{Child, Command, ExitStatus, Stdio};
 use std::thread;
 use std::time::Duration;
 
+use phalanx_test_support::isolated_command;
+
 use super::wait_until;
 
 /// Sends a signal such as `TERM` to a process, or to a process group if `target` is negative.
 /// Returns `false` if the target doesn't exist.
 pub(crate) fn send_signal(signal: &str, target: i64) -> bool {
     // Use the shell's builtin, since minimal container images have no `kill` binary.
-    let mut shell = Command::new("sh");
+    let mut shell = isolated_command("sh");
     shell.args(["-c", &format!("kill -s {signal} -- {target}")]);
     shell.output().unwrap().status.success()
 }

@@ -5,11 +5,10 @@
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{Ipv4Addr, TcpStream};
-use std::process::Command;
 use std::time::Duration;
 
 use base64ct::{Base64, Encoding};
-use phalanx_test_support::require;
+use phalanx_test_support::{isolated_command, require};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -54,7 +53,7 @@ impl BrowserPage {
         }
         let directory = TempDir::new().unwrap();
         let port = *free_ports(1).start();
-        let mut driver = Command::new("chromedriver");
+        let mut driver = isolated_command("chromedriver");
         driver.arg(format!("--port={port}"));
         let mut page = Self {
             port,

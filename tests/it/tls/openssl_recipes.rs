@@ -6,9 +6,9 @@
 use std::fs;
 use std::io::Write;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 
-use phalanx_test_support::require;
+use phalanx_test_support::{isolated_command, require};
 use phalanx_trust::{
     AnchorOrigin, Credentials, PeerRole, TlsContext, TlsInputs, certificates_from_pem,
 };
@@ -180,7 +180,7 @@ impl OpensslRecipe {
 
     /// Runs a shell command with `answers` on its stdin.
     fn run(&self, command: &str, answers: &str) {
-        let mut shell = Command::new("sh")
+        let mut shell = isolated_command("sh")
             .args(["-c", command])
             .current_dir(self.directory())
             .stdin(Stdio::piped())

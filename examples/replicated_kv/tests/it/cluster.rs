@@ -68,6 +68,7 @@ impl KvCluster {
             .unwrap();
         let mut command = Command::new(env!("CARGO_BIN_EXE_replicated_kv"));
         command
+            .env_clear()
             .args(["serve", "--id", &id.to_string()])
             .args(["--bind", &format!("127.0.0.1:{members}")])
             .args(["--client", &format!("127.0.0.1:{clients}")])

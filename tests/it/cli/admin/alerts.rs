@@ -3,9 +3,8 @@
 
 use std::fmt::Write;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 
-use phalanx_test_support::{repository, require};
+use phalanx_test_support::{isolated_command, repository, require};
 use regex_lite::Regex;
 use serde_json::Value;
 
@@ -143,7 +142,7 @@ fn panels() -> Vec<String> {
 }
 
 fn promtool(args: &[&str], file: &Path) {
-    let output = Command::new("promtool")
+    let output = isolated_command("promtool")
         .args(args)
         .arg(file)
         .output()

@@ -4,12 +4,12 @@ use std::collections::BTreeSet;
 use std::io::{BufRead, BufReader, Write};
 use std::net::{Ipv4Addr, TcpStream};
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::Duration;
 
-use phalanx_test_support::require;
+use phalanx_test_support::{isolated_command, require};
 use phalanx_trust::{DevCertificates, certificates_from_pem, certificates_to_pem};
 use serde_json::Value;
 
@@ -105,7 +105,7 @@ fn assert_metrics_pass_promtool(fixture: &BrokerFixture) {
     if !require("promtool") {
         return;
     }
-    let mut check = Command::new("promtool")
+    let mut check = isolated_command("promtool")
         .args(["check", "metrics"])
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
@@ -164,7 +164,7 @@ fn event_stream_resumes_from_last_event_id() {
     assert_eq!(unknown_id.next().0, "snapshot");
 
     wait_for_view(&brokers.iter().collect::<Vec<_>>(), &alive(0..2));
-    let mut follow = Command::new(env!("CARGO_BIN_EXE_phalanx"))
+    let mut follow = isolated_command(env!("CARGO_BIN_EXE_phalanx"))
         .args([
             "events",
             "--follow",

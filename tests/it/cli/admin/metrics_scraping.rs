@@ -3,9 +3,8 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 
-use phalanx_test_support::{repository, require};
+use phalanx_test_support::{isolated_command, repository, require};
 use phalanx_trust::{CertificateInfo, read_certificates};
 use serde_json::Value;
 
@@ -80,7 +79,7 @@ impl TlsAdminBroker {
     }
 
     fn status_at(&self, port: u16, path: &str, client: Client) -> String {
-        let mut command = Command::new("curl");
+        let mut command = isolated_command("curl");
         command
             .args(["-s", "-o", "/dev/null", "-w", "%{http_code}", "--cacert"])
             .arg(&self.ca);
@@ -146,7 +145,7 @@ fn revoked_scraper_loses_its_open_connection() {
         "https://localhost:{}/metrics?[1-10000000]",
         server.fixture.admin_port(0)
     );
-    let mut command = Command::new("curl");
+    let mut command = isolated_command("curl");
     command
         .args(["-s", "--ipv4", "--fail-early", "-o", "/dev/null", &url])
         .args(["-w", "%{stderr}%{http_code} "])
@@ -376,7 +375,7 @@ fn prometheus_scrapes_with_documented_config() {
     let lines = adapted.lines().filter(|line| !line.contains("example.org"));
     let config = directory.join("prometheus.yml");
     fs::write(&config, lines.collect::<Vec<_>>().join("\n")).unwrap();
-    let checked = Command::new("promtool")
+    let checked = isolated_command("promtool")
         .args(["check", "config"])
         .arg(&config)
         .output()
@@ -384,7 +383,7 @@ fn prometheus_scrapes_with_documented_config() {
     let text = String::from_utf8([checked.stdout, checked.stderr].concat()).unwrap();
     assert!(checked.status.success(), "{text}");
 
-    let mut command = Command::new("prometheus");
+    let mut command = isolated_command("prometheus");
     command
         .arg(format!("--config.file={}", config.display()))
         .arg(format!(

@@ -5,9 +5,9 @@
 
 use std::fs;
 use std::path::Path;
-use std::process::{Command, Output};
+use std::process::Output;
 
-use phalanx_test_support::require;
+use phalanx_test_support::{isolated_command, require};
 use phalanx_trust::{CertificateInfo, certificates_from_pem};
 use rcgen::KeyPair;
 use serde_json::Value;
@@ -62,7 +62,7 @@ fn openssl(directory: &Path, args: &str) -> bool {
     if !require("openssl") {
         return false;
     }
-    let mut command = Command::new("openssl");
+    let mut command = isolated_command("openssl");
     let output = command
         .args(args.split(' '))
         .current_dir(directory)
@@ -422,7 +422,7 @@ fn public_certificate_must_match_contact_point() {
             new node$node; sign node$node ca$node $node leaf
             cat ca$node.pem >> node$node.pem
         done";
-    let mut shell = Command::new("sh");
+    let mut shell = isolated_command("sh");
     let output = shell
         .args(["-ec", make])
         .current_dir(dir.path())

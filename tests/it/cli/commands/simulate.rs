@@ -4,10 +4,9 @@
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 
 use phalanx_simulation::scenario::LoadedScenario;
-use phalanx_test_support::repository;
+use phalanx_test_support::{isolated_command, repository};
 use serde_json::Value;
 use tempfile::TempDir;
 
@@ -39,7 +38,7 @@ fn simulate(dir: &Path, arguments: &[&str]) -> SimulateOutput {
 }
 
 fn simulate_with(dir: &Path, arguments: &[&str], variables: &[(&str, &str)]) -> SimulateOutput {
-    let output = Command::new(env!("CARGO_BIN_EXE_phalanx"))
+    let output = isolated_command(env!("CARGO_BIN_EXE_phalanx"))
         .arg("simulate")
         .args(arguments)
         .envs(variables.iter().copied())
@@ -201,7 +200,7 @@ fn scenarios_settings_and_flags_share_duration_syntax() {
         let scenario = format!("nodes: {{count: 1}}\nduration: {time}");
         assert_eq!(scenario_accepts(scenario), is_valid, "{time}");
 
-        let flag = Command::new(env!("CARGO_BIN_EXE_phalanx"))
+        let flag = isolated_command(env!("CARGO_BIN_EXE_phalanx"))
             .args(["members", "--within", time, "--help"])
             .output()
             .unwrap();

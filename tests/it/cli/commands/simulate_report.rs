@@ -1,11 +1,11 @@
 //! Tests the HTML report from `phalanx simulate` in a real browser.
 
 use std::path::{Path, PathBuf};
-use std::process::Command;
 use std::time::Duration;
 
 use phalanx_simulation::report::{HtmlReportMeta, page};
 use phalanx_simulation::{FaultRule, Network, NetworkOptions, TranscriptDetail};
+use phalanx_test_support::isolated_command;
 use tempfile::TempDir;
 
 use crate::support::browser::HeadlessBrowser;
@@ -116,14 +116,13 @@ expect:
     - {within: 10s, seen: {who: n3, as: dead}}
 ";
 
-#[test]
-fn failed_run_report_shows_violated_expectation() {
-    let dir = TempDir::new().unwrap();
+/// Runs the failing scenario and returns the path to its report.
+fn write_failed_report(dir: &TempDir) -> PathBuf {
     let file = dir.path().join("disappointed.yaml");
     std::fs::write(&file, FAILING_SCENARIO).unwrap();
     let reports = dir.path().join("not/there/yet");
-    let output = Command::new(env!("CARGO_BIN_EXE_phalanx"))
-        .current_dir(&dir)
+    let output = isolated_command(env!("CARGO_BIN_EXE_phalanx"))
+        .current_dir(dir)
         .args(["simulate", "--seeds", "7", "--report"])
         .args([&reports, &file])
         .output()
@@ -135,9 +134,24 @@ fn failed_run_report_shows_violated_expectation() {
         stderr.contains(&format!("report: {}", report.display())),
         "{stderr}"
     );
+    report
+}
+
+#[test]
+fn failed_run_report_names_violated_expectation() {
+    let dir = TempDir::new().unwrap();
+    let page = std::fs::read_to_string(write_failed_report(&dir)).unwrap();
+    assert!(page.contains("expect.eventually[0]"), "{page}");
+}
+
+#[ignore = "slow; run by `.ci/run book`"]
+#[test]
+fn browser_shows_violated_expectation() {
     let Some(browser) = HeadlessBrowser::find() else {
         return;
     };
+    let dir = TempDir::new().unwrap();
+    let report = write_failed_report(&dir);
     let drawn = browser.dump(&report, "");
     for expected in [
         r#"class="fail">FAIL<"#,
@@ -165,7 +179,7 @@ fn unwritable_report_directory_is_usage_error() {
     let dir = TempDir::new().unwrap();
     let file = dir.path().join("disappointed.yaml");
     std::fs::write(&file, FAILING_SCENARIO).unwrap();
-    let output = Command::new(env!("CARGO_BIN_EXE_phalanx"))
+    let output = isolated_command(env!("CARGO_BIN_EXE_phalanx"))
         .arg("simulate")
         .args([&file, Path::new("--report"), &file])
         .output()

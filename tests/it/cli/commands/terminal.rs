@@ -1,28 +1,20 @@
 //! Tests output that only appears on a terminal, using `script` from util-linux to provide one.
 
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 
-use phalanx_test_support::require;
+use phalanx_test_support::{isolated_command, require};
 
-use crate::cli::fixture::{
-    BrokerFixture, BrokerSecurity, TIMEOUT, all_but, phalanx, wait_for_view,
-};
+use crate::cli::fixture::{BrokerFixture, BrokerSecurity, TIMEOUT, all_but, wait_for_view};
 use crate::support::wait_until;
 
 const RED: &str = "\x1b[1;31m 1 ";
 
 /// Runs a command in a terminal and returns everything it displays, including stderr.
 fn run_in_terminal(args: &str, variables: &[(&str, String)]) -> String {
-    let binary = phalanx(variables);
-    let mut command = Command::new("script");
-    command.env_clear().env("PATH", "/usr/bin:/bin");
-    command.envs(
-        binary
-            .get_envs()
-            .filter_map(|(name, value)| Some((name, value?))),
-    );
-    let line = format!("{} {args}", binary.get_program().display());
-    let output = command
+    let line = format!("\"$BINARY\" {args}");
+    let output = isolated_command("script")
+        .env("BINARY", env!("CARGO_BIN_EXE_phalanx"))
+        .envs(variables.iter().cloned())
         .args(["--quiet", "--return", "--command", &line, "/dev/null"])
         .stdin(Stdio::null())
         .output()

@@ -6,9 +6,9 @@
 use std::fs;
 use std::io::{Read, Write};
 use std::net::{Ipv4Addr, Shutdown, TcpStream, UdpSocket};
-use std::process::Command;
 use std::time::Duration;
 
+use phalanx_test_support::isolated_command;
 use serde_json::Value;
 
 use crate::cli::fixture::{
@@ -192,7 +192,7 @@ fn file_descriptor_exhaustion_is_logged_once() {
         descriptors.unwrap().count()
     };
     let limit = open() + 4;
-    let status = Command::new("prlimit")
+    let status = isolated_command("prlimit")
         .args(["--pid", &process, &format!("--nofile={limit}")])
         .status();
     assert!(status.unwrap().success());

@@ -13,7 +13,9 @@ use std::time::{Duration, Instant};
 
 use phalanx::options::SwimConfig;
 use phalanx::{DeliveryStatus, MessageError, Node, RefusalCode, Request, testing};
-use phalanx_test_support::{assert_child_passes, child_test, is_child_test, require, skip};
+use phalanx_test_support::{
+    assert_child_passes, child_test, is_child_test, isolated_command, require, skip,
+};
 use serde_json::Value;
 use tokio::time::timeout;
 
@@ -88,7 +90,7 @@ impl NamespaceNetwork {
     /// Returns a command that runs the binary in a node's namespace.
     fn phalanx(&self, number: u32, args: &[&str], variables: &[(&str, String)]) -> Command {
         let bare = phalanx(&[]);
-        let mut command = Command::new("ip");
+        let mut command = isolated_command("ip");
         command
             .args(["netns", "exec", &self.namespace(number)])
             .arg(bare.get_program())
@@ -151,7 +153,7 @@ impl NamespaceNetwork {
             // `ip netns exec` creates its own mount namespace, so this doesn't affect the host.
             script.insert_str(0, "mount --bind hosts /etc/hosts && ");
         }
-        let mut command = Command::new("ip");
+        let mut command = isolated_command("ip");
         command
             .args([
                 "netns",
@@ -232,7 +234,7 @@ impl Drop for NamespaceNetwork {
 
 /// Runs a program with `text` on its stdin, returning its stderr if it fails.
 fn run_with_stdin(program: &[&str], text: &str) -> Result<(), String> {
-    let mut child = Command::new(program[0])
+    let mut child = isolated_command(program[0])
         .args(&program[1..])
         .stdin(Stdio::piped())
         .stdout(Stdio::null())

@@ -8,7 +8,7 @@ use std::net::{TcpListener, UdpSocket};
 use std::process::Output;
 
 use phalanx_common::Timestamp;
-use phalanx_test_support::require;
+use phalanx_test_support::{isolated_command, require, skip};
 use phalanx_trust::{DevCertificates, DevNodeFiles};
 
 use crate::cli::fixture::{BrokerFixture, BrokerSecurity, TIMEOUT, message_count, phalanx};
@@ -281,11 +281,7 @@ fn gateway_startup_error_names_gateway_setting() {
 #[test]
 #[cfg(target_os = "linux")]
 fn task_limit_error_names_limit() {
-    let output = |args: &[&str]| {
-        std::process::Command::new(args[0])
-            .args(&args[1..])
-            .output()
-    };
+    let output = |args: &[&str]| isolated_command(args[0]).args(&args[1..]).output();
     if !require("prlimit") {
         return;
     }
@@ -295,8 +291,17 @@ fn task_limit_error_names_limit() {
             return;
         }
         // The capability lets that user access the binary.
-        args.extend(["setpriv", "--reuid=61937", "--inh-caps=+dac_override"]);
-        args.push("--ambient-caps=+dac_override");
+        let switch_user = [
+            "setpriv",
+            "--reuid=61937",
+            "--inh-caps=+dac_override",
+            "--ambient-caps=+dac_override",
+        ];
+        let trial = output(&[&switch_user[..], &["true"]].concat());
+        if !trial.unwrap().status.success() {
+            return skip("the permission to switch users");
+        }
+        args.extend(switch_user);
     }
     args.extend([env!("CARGO_BIN_EXE_phalanx"), "broker"]);
     expect_error("3 tasks", &output(&args).unwrap(), 3, ["task limit"]);

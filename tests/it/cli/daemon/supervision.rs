@@ -1,9 +1,9 @@
 //! Tests the signals and health probes that a supervisor uses to manage a broker.
 
 use std::fs::File;
-use std::process::Command;
 use std::time::Duration;
 
+use phalanx_test_support::isolated_command;
 use phalanx_trust::DevCertificates;
 
 use crate::cli::fixture::{BrokerFixture, BrokerSecurity, TIMEOUT, alive, request, wait_for_view};
@@ -16,7 +16,7 @@ fn signals_work_during_blocked_start() {
     let fixture = BrokerFixture::new(1);
     let pipe = fixture.directory().join("config.yaml");
     assert!(
-        Command::new("mkfifo")
+        isolated_command("mkfifo")
             .arg(&pipe)
             .status()
             .unwrap()

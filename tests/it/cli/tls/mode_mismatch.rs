@@ -3,9 +3,7 @@
 //! A new node whose TLS setting differs from the cluster's must exit with code 4, and both sides must
 //! report `SecurityMismatch`.
 
-use std::process::Command;
-
-use phalanx_test_support::require;
+use phalanx_test_support::{isolated_command, require};
 
 use crate::cli::fixture::{
     BrokerFixture, BrokerProcess, BrokerSecurity, TIMEOUT, alive, final_error, phalanx,
@@ -158,7 +156,7 @@ fn missing_ca_is_reported_at_both_ends() {
             openssl req -new -key $node.key -out $node.csr -subj '/C=AU/O=Widgits'
             openssl x509 -req -days 365 -in $node.csr -CA ca.pem -CAkey ca.key -set_serial 01 -out $node.pem
         done";
-    let created = Command::new("sh")
+    let created = isolated_command("sh")
         .args(["-ec", make])
         .current_dir(fixture.directory())
         .output()

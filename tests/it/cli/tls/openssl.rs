@@ -3,9 +3,8 @@
 use std::fs;
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
-use std::process::Command;
 
-use phalanx_test_support::require;
+use phalanx_test_support::{isolated_command, require};
 
 use crate::cli::fixture::BrokerFixture;
 use crate::support::{ChildProcess, TIMEOUT, wait_until};
@@ -42,7 +41,7 @@ fn openssl_client_connects_only_with_tls13() {
 }
 
 fn s_client(fixture: &BrokerFixture, port: u16, version: &str) -> ChildProcess {
-    let mut command = Command::new("openssl");
+    let mut command = isolated_command("openssl");
     command
         .args([
             "s_client",

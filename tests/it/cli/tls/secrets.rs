@@ -2,9 +2,8 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 
-use phalanx_test_support::require;
+use phalanx_test_support::{isolated_command, require};
 use rustls::pki_types::PrivateKeyDer;
 use rustls::pki_types::pem::PemObject;
 
@@ -236,7 +235,7 @@ fn encrypted_key(files: &NodeCertFiles) -> PathBuf {
 }
 
 fn base64(path: &Path) -> String {
-    let output = Command::new("openssl")
+    let output = isolated_command("openssl")
         .args(["base64", "-A", "-in", &text(path)])
         .output()
         .unwrap();
@@ -245,7 +244,7 @@ fn base64(path: &Path) -> String {
 
 fn openssl(command: &[&str], options: &[(&str, &str)]) {
     let options = options.iter().flat_map(|(name, value)| [*name, *value]);
-    let output = Command::new("openssl")
+    let output = isolated_command("openssl")
         .args(command)
         .args(options)
         .output()

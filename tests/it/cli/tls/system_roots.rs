@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use phalanx_test_support::TestCa;
+use phalanx_test_support::{TestCa, isolated_command};
 use rcgen::CertificateParams;
 
 use crate::cli::fixture::{BrokerFixture, BrokerProcess, BrokerSecurity, alive, wait_for_view};
@@ -81,7 +81,7 @@ fn shared_private_leaf_admits_no_stranger() {
 #[test]
 fn private_chain_leaves_system_store_unread() {
     let fixture = BrokerFixture::new(1);
-    let mut mkfifo = std::process::Command::new("mkfifo");
+    let mut mkfifo = isolated_command("mkfifo");
     mkfifo.arg(fixture.directory().join("system.pem"));
     assert!(mkfifo.status().unwrap().success());
     let own = TestCa::new("private").issue("node-0");

@@ -22,7 +22,7 @@ fn first_rule_never_admits_refused_certificate() {
         let store = tempfile::NamedTempFile::new().unwrap();
         let mut child = child_test(&[]);
         child.env("SSL_CERT_FILE", store.path());
-        return assert_child_passes(child.env_remove("SSL_CERT_DIR"));
+        return assert_child_passes(&mut child);
     }
     let store = env::var_os("SSL_CERT_FILE").unwrap();
     let corpus = CertCorpus::open();

@@ -5,10 +5,9 @@
 
 use std::net::{Ipv4Addr, UdpSocket};
 use std::ops::RangeInclusive;
-use std::process::Command;
 use std::time::Duration;
 
-use phalanx_test_support::{require, skip};
+use phalanx_test_support::{isolated_command, require, skip};
 use tempfile::TempDir;
 
 use super::pcap::PacketCapture;
@@ -31,7 +30,7 @@ impl Tcpdump {
             return None;
         }
         let directory = tempfile::tempdir().unwrap();
-        let mut command = Command::new("tcpdump");
+        let mut command = isolated_command("tcpdump");
         command
             .args(["-i", "lo", "-n", "-U"])
             .args(["-B", BUFFER_KIB])
