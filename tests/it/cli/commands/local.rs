@@ -11,13 +11,32 @@ use crate::cli::fixture::{BrokerFixture, TIMEOUT, phalanx, request, run};
 use crate::support::{ChildProcess, free_ports, wait_until};
 
 #[test]
+#[ignore = "needs a quiet machine; run by `.ci/run test`"]
+fn local_cluster_shuts_down_without_warnings() {
+    for options in [&[][..], &["--nodes", "5", "--tls"]] {
+        let mut command = phalanx(&[("RUST_LOG", "phalanx=debug".to_owned())]);
+        let (code, text, errors) = run(command.args(["local", "--check", "--keep"]).args(options));
+        assert_eq!(code, Some(0), "{text}{errors}");
+        for log in logs(&text) {
+            let log = std::fs::read_to_string(log).unwrap();
+            assert!(!log.contains("did not close in time"), "{log}");
+            // Before the last join, nodes may warn about being alone or using development
+            // certificates.
+            let (_, end) = log.rsplit_once("member joined").unwrap();
+            assert!(!end.contains(" WARN "), "{end}");
+        }
+        std::fs::remove_dir_all(log_directory(&text)).unwrap();
+    }
+}
+
+#[test]
 fn local_check_reports_join_and_leave_times() {
     for options in [
         &["--keep"][..],
         &["--nodes", "2", "--tls"],
         &["--nodes", "5", "--tls", "--keep"],
     ] {
-        let mut command = phalanx(&[("RUST_LOG", "phalanx=debug".to_owned())]);
+        let mut command = phalanx(&[]);
         let start = tokio::time::Instant::now();
         let (code, text, errors) = run(command.args(["local", "--check"]).args(options));
         let took = start.elapsed().as_secs_f64();
@@ -44,11 +63,6 @@ fn local_check_reports_join_and_leave_times() {
         for log in logs(&text) {
             let log = std::fs::read_to_string(log).unwrap();
             assert!(log.contains("left the cluster"), "{log}");
-            assert!(!log.contains("did not close in time"), "{log}");
-            // Before the last join, nodes may warn about being alone or using development
-            // certificates.
-            let (_, end) = log.rsplit_once("member joined").unwrap();
-            assert!(!end.contains(" WARN "), "{end}");
         }
         let keys = directory.join("certificates");
         assert!(!keys.exists(), "the keys should be deleted on exit");
