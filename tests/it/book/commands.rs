@@ -5,15 +5,15 @@
 //! * A `console` block gives the complete output of the commands above it. `…` matches any text,
 //!   and on a line by itself it matches any number of lines. Repeated spaces count as one. Without
 //!   a `console` block, the output isn't checked.
-//! * A page's commands run in order, in a single shell with its own directory, once for each of
-//!   [`SHELLS`].
+//! * A page's commands run in order, in a single shell with its own directory, once in bash and
+//!   once in zsh.
 //! * A block marked `sh,REASON` is skipped. See [`SKIP_REASONS`] for the valid reasons.
 //! * A block marked `file=NAME` is written to that file first.
 
 use regex_lite::Regex;
 
 use super::page::{CodeBlock, MarkdownPage, pages};
-use super::shell::{PortMapping, SHELLS, ShellSession};
+use super::shell::{PortMapping, ShellSession};
 
 /// The valid reasons for skipping a block.
 ///
@@ -75,10 +75,18 @@ macro_rules! run_pages {
         const RUN: &[&str] = &[$( $file, )+];
 
         $(
-            #[test]
-            $(#[$attribute])*
-            fn $name() {
-                run($file);
+            mod $name {
+                #[test]
+                $(#[$attribute])*
+                fn bash() {
+                    super::run($file, "bash");
+                }
+
+                #[test]
+                #[ignore = "needs zsh; run by `.ci/run book`"]
+                fn zsh() {
+                    super::run($file, "zsh");
+                }
             }
         )+
     };
@@ -115,22 +123,20 @@ run_pages! {
     partition_tutorial_runs: "docs/tutorial/partition.md",
 }
 
-fn run(file: &str) {
-    for shell in SHELLS {
-        let ports = PortMapping::new();
-        let page = MarkdownPage {
-            text: ports.apply(&MarkdownPage::open(file).text),
-            ..MarkdownPage::open(file)
-        };
-        let steps = steps(&page).unwrap_or_else(|error| panic!("{error}"));
-        if let Some(session) = ShellSession::start(shell, &steps) {
-            let mismatches = session.mismatches(&steps, &page.file);
-            assert!(
-                mismatches.is_empty(),
-                "the output in {shell} should match the book: {}",
-                mismatches.join("\n\n")
-            );
-        }
+fn run(file: &str, shell: &'static str) {
+    let ports = PortMapping::new();
+    let page = MarkdownPage {
+        text: ports.apply(&MarkdownPage::open(file).text),
+        ..MarkdownPage::open(file)
+    };
+    let steps = steps(&page).unwrap_or_else(|error| panic!("{error}"));
+    if let Some(session) = ShellSession::start(shell, &steps) {
+        let mismatches = session.mismatches(&steps, &page.file);
+        assert!(
+            mismatches.is_empty(),
+            "the output in {shell} should match the book: {}",
+            mismatches.join("\n\n")
+        );
     }
 }
 

@@ -14,8 +14,6 @@ use tempfile::TempDir;
 use super::commands::BookPageStep;
 use crate::support::{free_ports, send_signal, wait_until};
 
-/// The shells that every page's commands must work in.
-pub(super) const SHELLS: [&str; 2] = ["bash", "zsh"];
 /// A stand-in for `cargo` that makes `cargo run -- ARGUMENTS` run the binary under test.
 ///
 /// It's a shell function rather than a script. A newly written script can't be executed while it is

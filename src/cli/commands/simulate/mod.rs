@@ -134,6 +134,7 @@ mod tests {
     use std::sync::Arc;
 
     use clap::Parser;
+    use phalanx_test_support::{assert_child_passes, child_test, is_child_test};
 
     use super::seed_sweep::SeedRunResult;
     use super::*;
@@ -143,6 +144,10 @@ mod tests {
     /// Real scenarios are deterministic, so the test fakes the second run's hash.
     #[test]
     fn nondeterministic_simulation_exits_with_code_3() {
+        // The harness can't capture the reporter's output, which would look like a failing test.
+        if !is_child_test() {
+            return assert_child_passes(&mut child_test(&[]));
+        }
         let text = "{version: 1, name: a, about: Nothing., cost: quick, duration: 1s, nodes: {count: 1}, expect: {only_invariants: true}}";
         let loaded = LoadedScenario::parse(text, Path::new("a.yaml")).unwrap();
         let cli = Cli::parse_from(["phalanx", "simulate", "a.yaml", "--twice", "--no-shrink"]);

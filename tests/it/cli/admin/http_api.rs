@@ -27,7 +27,7 @@ fn admin_commands_inspect_and_remove_members() {
     let fixture = BrokerFixture::new(3);
     let security = fixture.certificates();
     let mut brokers = fixture.start_cluster(&security);
-    assert_metrics_pass_promtool(&fixture);
+    wait_for_metrics(&fixture);
     assert_commands_show_cluster(&fixture);
 
     // Member 1 can't be forgotten because it's live, and member 9 doesn't exist.
@@ -79,7 +79,8 @@ fn assert_commands_show_cluster(fixture: &BrokerFixture) {
     }
 }
 
-fn assert_metrics_pass_promtool(fixture: &BrokerFixture) {
+/// Waits for broker 0's metrics to describe a three-node TLS cluster, and returns them.
+fn wait_for_metrics(fixture: &BrokerFixture) -> String {
     let lines = [
         "phalanx_members{state=\"alive\"} 3\n",
         "phalanx_live_members{role=\"broker\"} 3\n",
@@ -102,9 +103,17 @@ fn assert_metrics_pass_promtool(fixture: &BrokerFixture) {
         }
     });
     assert!(head.contains("text/plain; version=0.0.4"), "{head}");
+    metrics
+}
+
+#[test]
+fn metrics_pass_promtool() {
     if !require("promtool") {
         return;
     }
+    let fixture = BrokerFixture::new(3);
+    let _brokers = fixture.start_cluster(&fixture.certificates());
+    let metrics = wait_for_metrics(&fixture);
     let mut check = isolated_command("promtool")
         .args(["check", "metrics"])
         .stdin(Stdio::piped())

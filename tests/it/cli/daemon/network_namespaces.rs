@@ -252,6 +252,7 @@ fn run_with_stdin(program: &[&str], text: &str) -> Result<(), String> {
 }
 
 /// Only a namespace guarantees that the default ports are free.
+#[ignore = "needs root; run by `.ci/run root`"]
 #[test]
 fn local_cluster_takes_default_ports_if_free() {
     let Some(network) = NamespaceNetwork::new(1, &[]) else {
@@ -280,6 +281,7 @@ fn local_cluster_takes_default_ports_if_free() {
     assert!(text.contains("run: phalanx members --admin "), "{text}");
 }
 
+#[ignore = "needs root; run by `.ci/run root`"]
 #[test]
 fn cluster_forms_without_default_route() {
     let addrs = ["172.17.0.1/16 dev docker0", "10.77.0.N/24 dev eth0"];
@@ -289,6 +291,7 @@ fn cluster_forms_without_default_route() {
     }
 }
 
+#[ignore = "needs root; run by `.ci/run root`"]
 #[test]
 fn ipv6_only_cluster_needs_no_advertised_host() {
     let addrs = ["fd88::1/64 dev docker0", "fd77::N/64 dev eth0 nodad"];
@@ -299,7 +302,7 @@ fn ipv6_only_cluster_needs_no_advertised_host() {
 }
 
 /// One node only gets an address after starting, and later moves to a different one.
-#[ignore = "waits for real timeouts"]
+#[ignore = "needs root; run by `.ci/run root`"]
 #[test]
 fn node_follows_address_of_its_interface() {
     let Some(network) = NamespaceNetwork::new(2, &[]) else {
@@ -329,6 +332,7 @@ fn node_follows_address_of_its_interface() {
 
 /// Camunda's charts advertise the pod's name, which may not resolve yet or may still point to the
 /// previous pod.
+#[ignore = "needs root; run by `.ci/run root`"]
 #[test]
 fn advertised_address_follows_dns_change() {
     // The last answer is on a different network, so it could be a forwarded address.
@@ -369,6 +373,7 @@ fn advertised_address_follows_dns_change() {
 }
 
 /// Both addresses accept connections, but only one leads to the node.
+#[ignore = "needs root; run by `.ci/run root`"]
 #[test]
 fn node_tells_forwarded_from_reused_address() {
     for (answer, expected) in [("10.77.0.1", "10.77.0.2"), ("10.77.0.50", "10.77.0.50")] {
@@ -389,6 +394,7 @@ fn node_tells_forwarded_from_reused_address() {
 }
 
 /// Mimics a pod in an IPv6-only cluster with no host configured.
+#[ignore = "needs root; run by `.ci/run root`"]
 #[test]
 fn ipv4_bind_on_ipv6_only_host_warns() {
     let addrs = ["fd88::1/64 dev docker0", "fd77::N/64 dev eth0 nodad"];
@@ -410,6 +416,7 @@ fn ipv4_bind_on_ipv6_only_host_warns() {
     });
 }
 
+#[ignore = "needs root; run by `.ci/run root`"]
 #[test]
 fn tls_cluster_forms_despite_mtu_black_hole() {
     let Some(network) = NamespaceNetwork::new(NODES, &["10.77.0.N/24 dev eth0"]) else {
@@ -429,7 +436,7 @@ fn tls_cluster_forms_despite_mtu_black_hole() {
 }
 
 /// Confirms on a real network what the partition scenarios expect from the simulated one.
-#[ignore = "waits for real timeouts"]
+#[ignore = "needs root; run by `.ci/run root`"]
 #[test]
 fn real_partition_heals_like_simulated_one() {
     let Some(network) = NamespaceNetwork::new(NODES, &["10.77.0.N/24 dev eth0"]) else {
@@ -488,7 +495,7 @@ fn real_partition_heals_like_simulated_one() {
 }
 
 /// Confirms on a real network what the tests on the simulated one expect.
-#[ignore = "waits for real timeouts"]
+#[ignore = "needs root; run by `.ci/run root`"]
 #[test]
 fn requests_during_real_outage_match_simulation() {
     if is_child_test() {
@@ -561,7 +568,7 @@ fn advertising_loopback_to_remote_contact_point_warns() {
 /// This test only prints the detection time. The `rack-30-tls-time` row in `verdicts` enforces a
 /// limit in virtual time.
 #[test]
-#[ignore = "thirty processes need a quiet machine"]
+#[ignore = "needs root and a quiet machine; run by `.ci/run long`"]
 #[expect(
     clippy::disallowed_methods,
     reason = "real processes run on the real clock"

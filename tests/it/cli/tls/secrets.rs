@@ -1,6 +1,7 @@
 //! Tests that a node never reveals a private key or password, whichever way it was supplied.
 
 use std::fs;
+use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 
 use phalanx_test_support::{isolated_command, require};
@@ -20,14 +21,24 @@ const DECODED_TOKEN: &str = "planted join token 161803";
 const WRONG_TOKEN: &str = "planted-wrong-token-314159";
 const WRONG_PASSWORD: &str = "planted-wrong-password-42";
 
+#[test]
+fn secrets_never_appear_in_output() {
+    search_for_secrets(|_| None);
+}
+
+#[ignore = "needs root; run by `.ci/run root`"]
+#[test]
+fn packet_capture_contains_no_secrets() {
+    search_for_secrets(Tcpdump::start);
+}
+
 /// Forms a cluster of three brokers, whose keys come from a key store, an encrypted key file and
 /// environment variables. Then searches everything that the brokers printed, served or sent for
 /// those secrets.
 ///
 /// The search covers logs in both formats at the most verbose level, CLI output for both valid and
-/// invalid configurations, and every packet if tcpdump is installed.
-#[test]
-fn secrets_never_appear_in_output_or_traffic() {
+/// invalid configurations, and every captured packet.
+fn search_for_secrets(capture: fn(&RangeInclusive<u16>) -> Option<Tcpdump>) {
     if !require("openssl") {
         return;
     }
@@ -64,7 +75,7 @@ fn secrets_never_appear_in_output_or_traffic() {
         })
         .collect();
     let mut outputs = Vec::new();
-    let tcpdump = Tcpdump::start(&fixture.cluster_ports());
+    let tcpdump = capture(&fixture.cluster_ports());
     let brokers: Vec<_> = (0..3)
         .map(|id| fixture.start_with_env(id, &variables[id]))
         .collect();

@@ -22,6 +22,7 @@ use crate::tls::openssl_recipes::OpensslRecipe;
 use phalanx_node::AdminHandle;
 
 /// Metadata and messages must reach their recipients without appearing in the capture.
+#[ignore = "needs root; run by `.ci/run root`"]
 #[tokio::test]
 async fn tls_cluster_sends_no_plaintext_payloads() {
     let Some(recipe) = OpensslRecipe::chain_files() else {
@@ -34,6 +35,7 @@ async fn tls_cluster_sends_no_plaintext_payloads() {
 }
 
 /// With QUIC, messages between members travel in datagrams.
+#[ignore = "needs root; run by `.ci/run root`"]
 #[tokio::test]
 async fn quic_cluster_sends_no_plaintext_payloads() {
     let Some(recipe) = OpensslRecipe::chain_files() else {
@@ -56,6 +58,7 @@ async fn quic_cluster_sends_no_plaintext_payloads() {
     assert!(long.count() >= 6 && !gossip.is_empty());
 }
 
+#[ignore = "needs root; run by `.ci/run root`"]
 #[tokio::test]
 async fn plaintext_cluster_traffic_is_readable() {
     if let Some((capture, file)) = capture_of_nodes(None, Transport::Tcp).await {

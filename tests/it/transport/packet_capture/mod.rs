@@ -11,6 +11,7 @@ use self::tcpdump::Tcpdump;
 use crate::support::free_ports;
 
 /// Checks tcpdump and the parser together against known traffic.
+#[ignore = "needs root; run by `.ci/run root`"]
 #[test]
 fn packet_capture_helper_records_known_udp_and_tcp_traffic() {
     let ports = free_ports(2);
