@@ -60,6 +60,41 @@ fn shipped(path: &str) -> String {
         .to_string()
 }
 
+/// Runs a sample of a directory's scenarios. `.ci/run simulations` runs them all.
+fn assert_scenarios_pass(directory: &str, names: &[&str]) {
+    for name in names {
+        let file = shipped(&format!("{directory}/{name}.yaml"));
+        let run = simulate(repository(), &[&file, "--no-shrink"]);
+        assert_eq!(run.code, 0, "{}{}", run.stdout, run.stderr);
+        let verdict = format!("pass  {name}, seed 1");
+        assert!(run.stdout.contains(&verdict), "{}", run.stdout);
+    }
+}
+
+#[test]
+fn shipped_partition_scenarios_pass() {
+    assert_scenarios_pass(
+        "partitions",
+        &[
+            "partition-halves",
+            "partition-minority",
+            "join-during-partition",
+        ],
+    );
+}
+
+#[test]
+fn shipped_admission_scenarios_pass() {
+    assert_scenarios_pass(
+        "admission",
+        &[
+            "tls-cluster-refuses-plaintext",
+            "plaintext-cluster-refuses-tls",
+            "unknown-authority",
+        ],
+    );
+}
+
 #[test]
 fn simulate_output_is_independent_of_thread_count() {
     let dir = TempDir::new().unwrap();
