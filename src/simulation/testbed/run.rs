@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 
+use futures_util::future::LocalBoxFuture;
 use tokio::runtime::{Handle, Runtime};
 use tokio::time::{Instant, advance, timeout, timeout_at};
 use tracing::Dispatch;
@@ -25,6 +26,8 @@ use crate::scenario::{TimelineEntry, drop_ranges, parse_timeline};
 use phalanx_common::ErrorChain;
 
 pub(super) type TestError = Box<dyn Error + Send + Sync>;
+/// A type-erased test, so that the runner isn't compiled again for every caller.
+type Test<'a> = &'a dyn Fn(Testbed) -> LocalBoxFuture<'a, Result<(), TestError>>;
 
 /// Selects the seeds to run, as a count or a range.
 const SEEDS_VAR: &str = "PHALANX_SEEDS";
@@ -81,6 +84,10 @@ pub fn for_each_seed(
     seeds: impl IntoIterator<Item = u64>,
     test: impl AsyncFn(Testbed) -> Result<(), Box<dyn Error + Send + Sync>>,
 ) {
+    run_seeds(&mut seeds.into_iter(), &|testbed| Box::pin(test(testbed)));
+}
+
+fn run_seeds(seeds: &mut dyn Iterator<Item = u64>, test: Test<'_>) {
     assert!(
         Handle::try_current().is_err(),
         "`for_each_seed` starts its own runtime; use `#[test]`, not `#[tokio::test]`"
@@ -89,7 +96,7 @@ pub fn for_each_seed(
         Ok(chosen) if chosen != "all" => parse_seeds(&chosen)
             .expect("PHALANX_SEEDS must be `all`, a count like 1000 or a range like 501..1000")
             .collect(),
-        _ => seeds.into_iter().collect(),
+        _ => seeds.collect(),
     };
     assert!(
         !seeds.is_empty(),
@@ -99,10 +106,10 @@ pub fn for_each_seed(
         parse_timeline(&text).unwrap_or_else(|error| panic!("{FAULTS_VAR} is invalid: {error}"))
     });
     for seed in seeds {
-        if let Some(failed) = run(seed, faults.clone(), false, &test) {
+        if let Some(failed) = run(seed, faults.clone(), false, test) {
             eprintln!("seed {seed} failed; rerunning it to diagnose the failure");
             let rerun = |other: Option<Vec<TimelineEntry>>| {
-                run(seed, other.or_else(|| faults.clone()), true, &test)
+                run(seed, other.or_else(|| faults.clone()), true, test)
             };
             panic!("seed {seed}: {}", explain(failed, rerun));
         }
@@ -172,7 +179,7 @@ fn run(
     seed: u64,
     faults: Option<Vec<TimelineEntry>>,
     is_quiet: bool,
-    test: &impl AsyncFn(Testbed) -> Result<(), TestError>,
+    test: Test<'_>,
 ) -> Option<FailedRun> {
     seed_tls(seed);
     let first_failure = FirstFailure::new(is_quiet);
