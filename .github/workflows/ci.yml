@@ -25,17 +25,18 @@ jobs:
       fail-fast: false
       matrix:
         # `.ci/run --list` describes the steps. The empty string selects the default run.
-        steps:
-          - ""
-          - extended
-          - bench cross msrv
+        include:
+          # Pinned, because the default run denies warnings and every Clippy release adds some.
+          - { steps: "", rust: "1.95" }
+          - { steps: extended, rust: stable }
+          - { steps: install bench cross msrv, rust: stable }
     steps:
       - uses: actions/checkout@v4
         with:
           persist-credentials: false
-      - run: rustup toolchain install stable --profile default && rustup default stable
-      - run: sudo .ci/run install && sudo chown -R "$USER" target
-      - run: .ci/run ${{ matrix.steps }}
+      - run: rustup toolchain install ${{ matrix.rust }} --profile default && rustup default ${{ matrix.rust }}
+      # Packet captures and network namespaces need root.
+      - run: sudo env "PATH=$PATH" "HOME=$HOME" .ci/run ${{ matrix.steps }}
 
   other-systems:
     name: ${{ matrix.os }}
@@ -77,8 +78,9 @@ jobs:
       - if: matrix.step == 'libfuzzer'
         run: rustup toolchain install nightly --profile minimal
       - if: matrix.step == 'long'
-        run: sudo .ci/run install && sudo chown -R "$USER" target
-      - run: .ci/run ${{ matrix.step }}
+        run: sudo env "PATH=$PATH" "HOME=$HOME" .ci/run install long
+      - if: matrix.step != 'long'
+        run: .ci/run ${{ matrix.step }}
       - if: failure() && matrix.step == 'libfuzzer'
         uses: actions/upload-artifact@v4
         with:
