@@ -3,7 +3,7 @@
 //! Time jumps from one event to the next. Events scheduled for the same microsecond are delivered
 //! in the order they were queued.
 //!
-//! The queue is a timer wheel. Events due within the next second go into unsorted 256 µs buckets,
+//! The queue is a timer wheel. Events due within the next second go into unsorted 4 ms buckets,
 //! and later ones go into an overflow heap. When a bucket comes up, it is turned into a small heap,
 //! which also receives any new events for that bucket. Nearly all events go through the buckets, so
 //! the cost per event doesn't grow with the queue length. Entries are moved around often, so
@@ -14,9 +14,9 @@ use std::collections::BinaryHeap;
 
 use phalanx_common::Timestamp;
 
-const BUCKETS: u64 = 4_096;
+const BUCKETS: u64 = 256;
 /// Each bucket spans `2^BUCKET_BITS` microseconds.
-const BUCKET_BITS: u32 = 8;
+const BUCKET_BITS: u32 = 12;
 
 /// An event's time, sequence number and slot in [`EventQueue::events`].
 type HeapEntry = Reverse<(Timestamp, u64, u32)>;
