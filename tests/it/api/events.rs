@@ -7,7 +7,7 @@ use phalanx::members::DeathCause;
 use phalanx::options::SwimConfig;
 use phalanx::simulation::{Testbed, for_each_seed};
 use phalanx::{Event, EventStream, Node, StreamItem};
-use phalanx_test_support::seeds;
+use phalanx_test_support::{quick_or_full, seeds};
 use tokio::time::{sleep, timeout};
 
 #[test]
@@ -129,7 +129,10 @@ fn pause_is_reported_whenever_it_was_fatal() {
         let [one, _two, three] = start_three(&network).await;
         let (mut observed, mut own) = (one.events(), three.events());
         let mut deaths = 0;
-        for pause in (2_000..8_000).step_by(400).map(Duration::from_millis) {
+        for pause in (2_000..8_000)
+            .step_by(quick_or_full(2_800, 400))
+            .map(Duration::from_millis)
+        {
             network.pause("3");
             sleep(pause).await;
             network.resume("3");

@@ -13,9 +13,9 @@ use rustls::pki_types::CertificateDer;
 
 use super::manifest::{CertCaseKind, CertCorpus};
 
-/// Every verifier in the corpus runs with its usual files and with a lone leaf, under each value of
-/// `systemRoots`. The system's store holds its CAs and a public root. The full run repeats
-/// everything with a contact point.
+/// Each verifier runs with its usual files and with a lone leaf, under each value of `systemRoots`.
+/// The system's store holds its CAs and a public root. The full run covers the whole corpus, and
+/// repeats everything with a contact point.
 #[test]
 fn first_rule_never_admits_refused_certificate() {
     if !is_child_test() {
@@ -96,8 +96,10 @@ struct Peer<'a> {
 /// Returns each verifier with the chains of its own cases, and with two public chains.
 fn verifiers(corpus: &CertCorpus) -> BTreeMap<Verifier<'_>, BTreeSet<&str>> {
     let mut verifiers = BTreeMap::new();
+    let directories = quick_or_full(&["identity/", "public/", "workers/"][..], &[""]);
+    let is_selected = |file: &str| directories.iter().any(|it| file.starts_with(it));
     for case in corpus.cases() {
-        if case.kind == CertCaseKind::Handshake {
+        if case.kind == CertCaseKind::Handshake && is_selected(case.chain()) {
             let verifier = Verifier {
                 trust: &case.trust,
                 key: case.own_key.as_deref().unwrap(),
