@@ -55,7 +55,7 @@ pub fn require_open_files(count: u64) -> bool {
 fn is_usable(program: &str) -> bool {
     let args: &[&str] = match program {
         "awk" => &["BEGIN { print 1 }"],
-        "ip" => &["-V"],
+        "ip" | "nginx" => &["-V"],
         "openssl" => &["version"],
         "sh" => &["-c", "echo 1"],
         _ => &["--version"],

@@ -1,9 +1,8 @@
 //! Tests the dashboard in a real browser, through nginx with its default proxy settings.
 
 use std::fs;
-use std::process::Command;
 
-use phalanx_test_support::require;
+use phalanx_test_support::{isolated_command, require};
 
 use crate::cli::fixture::{BrokerFixture, BrokerSecurity, TIMEOUT, alive, request, wait_for_view};
 use crate::support::webdriver::BrowserPage;
@@ -110,7 +109,7 @@ impl Nginx {
         );
         fs::write(directory.join("nginx.conf"), config).unwrap();
         fs::write(directory.join("users"), "operator:{PLAIN}example\n").unwrap();
-        let mut nginx = Command::new("nginx");
+        let mut nginx = isolated_command("nginx");
         nginx
             .args(["-e", "stderr", "-c", "nginx.conf", "-p"])
             .arg(directory);
