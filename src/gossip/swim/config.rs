@@ -41,8 +41,10 @@ pub struct SwimConfig {
     /// Maximum datagram size in bytes, including the header and authentication tag. Must be at
     /// least 576.
     pub datagram_len_max: usize,
-    /// Maximum suspicion timeout, which is how long a suspect has to refute if no other member
-    /// confirms the suspicion.
+    /// How long a process may pause without being declared dead.
+    ///
+    /// This is also the maximum suspicion timeout, which applies if no other member confirms a
+    /// suspicion. Raising it delays the removal of lost hosts too, unless `suspicion_floor` is set.
     ///
     /// During a mass failure, suspicions are extended so that they expire together. An extended
     /// suspicion lasts at most this timeout or 1.25 times the minimum suspicion timeout, whichever
