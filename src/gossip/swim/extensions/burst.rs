@@ -62,6 +62,8 @@ pub(crate) struct ProbeBurst {
     /// The targets of the last two pings that timed out.
     timed_out: [Option<MemberIndex>; 2],
     failed_at: Option<Timestamp>,
+    /// When an ack last arrived too late to count, or came through a relay.
+    stray_ack_at: Option<Timestamp>,
     /// No burst may start before this time, which is pushed back after a false alarm.
     not_before: Timestamp,
     /// The most recent suspect, and when it became one.
@@ -98,6 +100,14 @@ enum BurstStep {
 impl ProbeBurst {
     pub(crate) const fn record_failure(&mut self, now: Timestamp) {
         self.failed_at = Some(now);
+    }
+
+    pub(crate) const fn record_stray_ack(&mut self, now: Timestamp) {
+        self.stray_ack_at = Some(now);
+    }
+
+    pub(crate) fn has_stray_ack_since(&self, since: Timestamp) -> bool {
+        self.stray_ack_at > Some(since)
     }
 
     /// Starts the cooldown after an unnecessary burst. Bursts triggered by suspicions are exempt,
@@ -172,7 +182,7 @@ impl ProbeHandler<'_> {
         let now = self.now;
         let view = self.sender.view;
         let interval = self.sender.context.config.effective_probe_interval();
-        let is_slow = self.prober.late_acks.is_slow();
+        let is_slow = self.prober.is_slow();
         let burst = &mut self.prober.burst;
         let previous = burst.last_suspect.replace((suspect, now));
         let is_second = previous.is_some_and(|(previous, at)| {
@@ -193,7 +203,7 @@ impl ProbeHandler<'_> {
     }
 
     fn start_burst(&mut self, size: usize) {
-        if self.prober.late_acks.is_slow() {
+        if self.prober.is_slow() {
             return;
         }
         self.sender.context.stats.probe_bursts += 1;
@@ -272,7 +282,7 @@ impl ProbeHandler<'_> {
         });
         if burst.acked > 0 {
             for index in &burst.unacked {
-                self.probe_out_of_turn(*index, ProbeCause::Burst);
+                self.probe(*index, ProbeCause::Burst);
             }
         }
     }
@@ -283,9 +293,9 @@ impl ProbeHandler<'_> {
         if burst.acked > 0 && burst.acked + 1 >= burst.sampled {
             self.prober.burst.record_false_alarm(burst.start, interval);
         }
-        // Receiving acks for older pings suggests that this node is slow.
-        let is_slow = self.prober.late_acks.has_stray_since(burst.start);
-        let is_useful = burst.acked > 0 || (!is_slow && burst.size < BURST_SIZE_MAX);
+        // If acks for older pings are still arriving, the burst's may be queued behind them.
+        let has_backlog = self.prober.burst.has_stray_ack_since(burst.start);
+        let is_useful = burst.acked > 0 || (!has_backlog && burst.size < BURST_SIZE_MAX);
         let is_mostly_silent = 2 * burst.unacked.len() > burst.size.min(self.order.len());
         if is_mostly_silent && is_useful {
             self.start_burst(BURST_SIZE_MAX);

@@ -69,8 +69,7 @@ impl ProbeHandler<'_> {
             let nonce = self.nonce(target, PingPurpose::Retry { probe });
             self.sender
                 .ping_without_updates(target, nonce, Channel::Datagram);
-            let deadline = self.now + self.sender.context.config.probe_timeout;
-            self.prober.probes.await_retry(probe, deadline);
+            self.prober.probes.record_retry(self.now, probe);
         }
     }
 

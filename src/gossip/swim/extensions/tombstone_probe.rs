@@ -24,7 +24,7 @@ impl ProbeHandler<'_> {
             && !probes.is_probing(target)
             && !self.sender.view.local.has_left()
         {
-            self.probe_out_of_turn(target, ProbeCause::Tombstone);
+            self.probe(target, ProbeCause::Tombstone);
         }
     }
 }
