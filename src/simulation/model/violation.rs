@@ -99,7 +99,7 @@ invariants! {
     /// No updates are left waiting to be gossiped.
     GossipQueueEmpties = gossip_queue_empties,
     /// The local health score returns to 0, unless the node is alone. If acks take longer than the
-    /// probe timeout, a score of up to 2 is allowed.
+    /// probe timeout, a score of up to 2 is allowed, as is any score at which they are still late.
     LocalHealthRecovers = local_health_recovers,
     /// Each running node's latest metadata has reached every node in its cluster.
     MetadataConverges = metadata_converges,

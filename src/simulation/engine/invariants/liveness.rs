@@ -82,11 +82,13 @@ fn check_view(
     let swim = membership.swim();
     let timeout = hosts[observer].options().params.probe_timeout;
     let round_trip = |id: &str| swim.prober().peer_stats(id)?.round_trip;
-    let mut members = swim.members();
-    let has_late_acks = members.any(|member| round_trip(member.id().as_str()) > Some(timeout));
+    let round_trips = swim
+        .members()
+        .filter_map(|member| round_trip(member.id().as_str()));
+    let longest = round_trips.max().unwrap_or_default();
     // Only a successful probe lowers the score, and a lone survivor has nobody to probe.
     if swim.view().live_len() > 1 {
-        local_health_recovers(swim.prober().awareness(), has_late_acks)?;
+        local_health_recovers(swim.prober().awareness(), longest, timeout)?;
     }
     gossip_queue_empties(swim.queue().len())
 }
@@ -167,8 +169,16 @@ fn crashes_are_detected(state: Option<MemberState>) -> Result<(), InvariantFailu
 
 /// Checks that the local health score has returned to 0. Some leeway is allowed when round trips
 /// exceed the probe timeout, since late acks raise the score by design.
-fn local_health_recovers(score: u32, has_late_acks: bool) -> Result<(), InvariantFailure> {
-    let max = if has_late_acks {
+fn local_health_recovers(
+    score: u32,
+    round_trip: Duration,
+    probe_timeout: Duration,
+) -> Result<(), InvariantFailure> {
+    // An ack that misses even the scaled timeout can't lower the score, whatever raised it.
+    if round_trip > probe_timeout * (score + 1) {
+        return Ok(());
+    }
+    let max = if round_trip > probe_timeout {
         LATE_ACKS_SCORE_MAX
     } else {
         0

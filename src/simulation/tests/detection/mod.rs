@@ -5,3 +5,15 @@ mod broken_links;
 mod detection_time;
 mod slow_links;
 mod suspension;
+
+use std::path::Path;
+
+use crate::scenario::{LoadedScenario, SimRunner, run};
+
+fn assert_passes(scenario: &str, seed: u64) {
+    let loaded = LoadedScenario::parse(scenario, Path::new("detection.yaml")).unwrap();
+    let case = loaded.case(seed);
+    if let Some(failure) = run(&case, &mut SimRunner::new(&case)).failure {
+        panic!("seed {seed}: {failure}\n{scenario}");
+    }
+}

@@ -1,9 +1,11 @@
-//! Tests that nodes don't keep replacing connections that are slow but working.
+//! Tests clusters whose links are slow but working.
 
 use std::time::Duration;
 
+use super::assert_passes;
 use crate::tests::{formed, secs};
 use crate::{FaultEffect, FaultRule, Latency, Network, NetworkOptions, PacketKind};
+use phalanx_test_support::seeds;
 
 /// Counts the handshake frames sent across the whole cluster.
 fn handshake_frames(network: &Network) -> u64 {
@@ -24,4 +26,18 @@ fn long_round_trips_cause_no_repeated_handshakes() {
     network.run_for(secs(120)).unwrap();
     assert_eq!(handshake_frames(&network), before);
     assert!(network.views_are_complete());
+}
+
+/// Acks on this network are too late to lower any local health score.
+#[test]
+fn distant_cluster_violates_no_invariant() {
+    let scenario = "
+duration: 30s
+nodes: {count: 5, tls: true}
+network: {default: {latency: 250ms}}
+expect: {finally: [{after: 15s, views: truth}]}
+";
+    for seed in seeds(2..=20) {
+        assert_passes(scenario, seed);
+    }
 }

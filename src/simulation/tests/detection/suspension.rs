@@ -1,24 +1,13 @@
 //! Tests a node that wakes from a possible suspension. It must only tell other nodes about members
 //! that it has heard from since waking.
 
-use std::path::Path;
-
-use crate::scenario::{LoadedScenario, SimRunner, run};
-
-fn assert_passes(scenario: &str) {
-    let loaded = LoadedScenario::parse(scenario, Path::new("suspension.yaml")).unwrap();
-    let case = loaded.case(1);
-    if let Some(failure) = run(&case, &mut SimRunner::new(&case)).failure {
-        panic!("{failure}");
-    }
-}
+use super::assert_passes;
 
 #[test]
 fn probe_frames_refresh_stale_members() {
     assert_passes(
         "
 version: 1
-name: suspension
 about: A firewall drops all datagrams. After all clocks have jumped, a joiner still gets the whole view.
 cost: quick
 duration: 50s
@@ -32,6 +21,7 @@ expect:
   eventually:
     - {within: 1s, of: 45s, seen: {who: n1..n4, as: live, by: n5}}
 ",
+        1,
     );
 }
 
@@ -40,7 +30,6 @@ fn former_members_stay_gone_without_udp() {
     assert_passes(
         "
 version: 1
-name: suspension
 about: Five members leave and the others restart while one node is frozen.
 cost: quick
 duration: 175s
@@ -57,5 +46,6 @@ expect:
   always:
     - {never: {who: n6..n10, as: live, by: n1..n4}, from: 55s}
 ",
+        1,
     );
 }
