@@ -314,45 +314,59 @@ const BENCHMARKS: &[DetectionBenchmark] = &[
         limit: Percent(100, 1_500.0),
     },
     DetectionBenchmark {
+        name: "frozen-3",
+        description: "one of 3 processes freezes for good: all know",
+        runs: 100,
+        measure: |seed| detection_time(Network::pause, 3, 1, seed),
+        limit: Percent(50, 12.0),
+    },
+    DetectionBenchmark {
+        name: "frozen-30",
+        description: "one of 30 freezes for good",
+        runs: 40,
+        measure: |seed| detection_time(Network::pause, 30, 1, seed),
+        limit: Percent(50, 13.0),
+    },
+    DetectionBenchmark {
         name: "pause-3",
-        description: "one of 3 processes pauses for 4.5 s: runs in which it is declared dead",
+        description: "one of 3 processes pauses for 9.99 s: runs in which it is declared dead",
         runs: 1_000,
-        measure: |seed| pause(3, 1, Duration::from_millis(4_500), seed),
+        measure: |seed| pause(3, 1, seed),
         limit: Sum(0.0),
     },
     DetectionBenchmark {
         name: "pause-30",
-        description: "one of 30 pauses for 6 s",
+        description: "one of 30 pauses for 9.99 s",
         runs: 20,
-        measure: |seed| pause(30, 1, 6 * SECOND, seed),
+        measure: |seed| pause(30, 1, seed),
         limit: Sum(0.0),
     },
     DetectionBenchmark {
         name: "pause-100",
-        description: "one of 100 pauses for 6 s",
+        description: "one of 100 pauses for 9.99 s",
         runs: 6,
-        measure: |seed| pause(100, 1, 6 * SECOND, seed),
+        measure: |seed| pause(100, 1, seed),
         limit: Sum(0.0),
     },
     DetectionBenchmark {
         name: "pause-3-of-10",
-        description: "3 of 10 pause together for 4.9 s",
+        description: "3 of 10 pause together for 9.99 s",
         runs: 200,
-        measure: |seed| pause(10, 3, Duration::from_millis(4_900), seed),
+        measure: |seed| pause(10, 3, seed),
         limit: Sum(0.0),
     },
     DetectionBenchmark {
         name: "pause-10-of-30",
-        description: "10 of 30 pause together for 6.3 s",
+        description: "10 of 30 pause together for 9.99 s",
         runs: 20,
-        measure: |seed| pause(30, 10, Duration::from_millis(6_300), seed),
+        measure: |seed| pause(30, 10, seed),
         limit: Sum(0.0),
     },
     DetectionBenchmark {
         name: "pause-20-of-100",
-        description: "20 of 100 pause together for 7.9 s",
+        description: "20 of 100 pause together for 9.99 s",
         runs: 6,
-        measure: |seed| pause(100, 20, Duration::from_millis(7_900), seed),
+        measure: |seed| pause(100, 20, seed),
         limit: Sum(0.0),
     },
     DetectionBenchmark {
@@ -749,21 +763,16 @@ fn partition_traffic(members: u32, seed: u64) -> Result<f64, InvariantViolation>
     Ok((sent(&network) - before) as f64 / f64::from(members))
 }
 
-/// Pauses several processes simultaneously. Returns 1 if any of them is declared dead, and 0
-/// otherwise.
-fn pause(
-    members: u32,
-    paused: usize,
-    lasts: Duration,
-    seed: u64,
-) -> Result<f64, InvariantViolation> {
+/// Pauses several processes simultaneously for just under the failure timeout. Returns 1 if any of
+/// them is declared dead, and 0 otherwise.
+fn pause(members: u32, paused: usize, seed: u64) -> Result<f64, InvariantViolation> {
     let (mut network, nodes) = cluster(members, seed, 10 * SECOND)?;
     let start_index = network.transcript().entries().len();
     let (paused, others) = split_nodes(&nodes, paused, seed);
     for node in &paused {
         network.pause(*node);
     }
-    network.run_for(lasts)?;
+    network.run_for(Duration::from_millis(9_990))?;
     for node in &paused {
         network.resume(*node);
     }

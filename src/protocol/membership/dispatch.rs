@@ -175,7 +175,7 @@ impl Membership {
                 if is_remote_accusation && self.links.is_connected(&to) {
                     context
                         .swim
-                        .handle_port(context.now, check, PortState::Open);
+                        .handle_port(context.now, check, PortState::PresumedOpen);
                 } else if let Some(addr) = context.addr_of(&to) {
                     context.emit(MembershipOutput::CheckPort { check, addr, wait });
                 } else {

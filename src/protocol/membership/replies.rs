@@ -101,7 +101,10 @@ impl Membership {
             {
                 FallbackProbeOutcome::Refused
             }
-            Progress::Failed(_) => FallbackProbeOutcome::Failed,
+            Progress::Failed(RefusalCode::Unreachable | RefusalCode::HandshakeTimeout) => {
+                FallbackProbeOutcome::Failed
+            }
+            Progress::Failed(_) => FallbackProbeOutcome::Rejected,
         };
         let context = &mut self.context;
         context.swim.handle_fallback(context.now, probe, outcome);

@@ -129,8 +129,8 @@ fn pause_is_reported_whenever_it_was_fatal() {
         let [one, _two, three] = start_three(&network).await;
         let (mut observed, mut own) = (one.events(), three.events());
         let mut deaths = 0;
-        for pause in (2_000..8_000)
-            .step_by(quick_or_full(2_800, 400))
+        for pause in (2_000..14_000)
+            .step_by(quick_or_full(5_600, 400))
             .map(Duration::from_millis)
         {
             network.pause("3");

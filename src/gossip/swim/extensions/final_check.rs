@@ -12,7 +12,8 @@
 //! ```
 //!
 //! If a [port check](super::port_check) proves that the process has exited, the pings start
-//! immediately and the rest of the timeout is skipped.
+//! immediately and the rest of the timeout is skipped. If it suggests that the process is
+//! [paused](super::paused_process), they are put off instead.
 //!
 //! Tested by `broken_link_between_larger_sites_kills_nobody`.
 
@@ -32,6 +33,10 @@ pub(crate) enum CheckLength {
 impl ProbeHandler<'_> {
     /// Sends one of the final check's pings, usually along with a ping-req.
     pub(crate) fn check_suspect(&mut self, suspect: MemberIndex, ping: u32, length: CheckLength) {
+        // Waiting for the second ping spares a healthy suspect, which answers the first.
+        if ping == 1 {
+            self.check_for_pause(suspect);
+        }
         let relay = match (ping, length, self.known_relay(suspect)) {
             (0, CheckLength::Short, _) => None,
             // This relay is only a guess, so use it for the first ping and try better candidates

@@ -7,6 +7,7 @@ pub(super) mod batch;
 pub(super) mod burst;
 pub(super) mod final_check;
 pub(super) mod late_acks;
+pub(super) mod paused_process;
 pub(super) mod port_check;
 pub(super) mod private_accusations;
 pub(super) mod relay_choice;

@@ -44,6 +44,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use super::paused_process::PauseEvidence;
 use crate::member::Generation;
 use crate::swim::probe::in_flight::{Probe, ProbeCause};
 use crate::swim::probe::pings::PingPurpose;
@@ -118,6 +119,16 @@ impl PortChecks {
 impl Swim {
     /// Handles the result of [`SwimAction::CheckPort`].
     pub fn handle_port(&mut self, now: Timestamp, check: u64, state: PortState) {
+        let evidence = match state {
+            PortState::Open => Some(PauseEvidence::PortOpen),
+            PortState::Refused => Some(PauseEvidence::PortRefused),
+            PortState::PresumedOpen | PortState::NoResponse => None,
+        };
+        if let Some(evidence) = evidence
+            && let Some(&(member, _)) = self.prober.ports.running.get(&check)
+        {
+            self.view.suspicions.record_evidence(now, member, evidence);
+        }
         let result = self.probes(now).handle_port(check, state);
         self.handle_probe_result(now, result);
         self.finish(now);
@@ -240,7 +251,7 @@ impl ProbeHandler<'_> {
         self.prober.probes.handle_port(check, state);
         let (member, started_at) = self.prober.ports.running.remove(&check)?;
         let is_live = self.sender.view.members.version(member).state.is_live();
-        if state == PortState::Open {
+        if matches!(state, PortState::Open | PortState::PresumedOpen) {
             self.record_alive(member, started_at);
         }
         let has_ended = state == PortState::Refused && is_live && self.may_have_exited(member);

@@ -2,11 +2,16 @@
 
 use super::*;
 use crate::swim::extensions::final_check::CheckLength;
+use crate::swim::extensions::paused_process::PauseAllowance;
 use crate::swim::state::suspicion::{SuspicionStep, SuspicionTimeout, Suspicions, ln, log10};
 
 /// Returns the timeout for a cluster sized so that `k` confirmations count.
 fn timeout_for(k: usize) -> SuspicionTimeout {
     SuspicionTimeout::new(&SwimConfig::lan(), if k < 2 { k + 2 } else { k + 3 })
+}
+
+fn not_paused() -> PauseAllowance {
+    PauseAllowance::new(Timestamp::ZERO, &SwimConfig::lan(), false)
 }
 
 #[test]
@@ -76,7 +81,13 @@ fn config_reproduces_lifeguard_paper_timeouts() {
 fn confirmations_count_distinct_accusers_up_to_limit() {
     let mut suspicions = Suspicions::default();
     let member = MemberIndex(7);
-    suspicions.start(Timestamp::ZERO, member, id("1"), timeout_for(2));
+    suspicions.start(
+        Timestamp::ZERO,
+        member,
+        id("1"),
+        timeout_for(2),
+        not_paused(),
+    );
     assert!(
         !suspicions.confirm(member, &id("1")),
         "the original accuser should not count as a confirmation"
@@ -124,7 +135,13 @@ fn confirmed(n: usize, starts: impl IntoIterator<Item = (u32, u64)>) -> Suspicio
     let timeout = SuspicionTimeout::new(&SwimConfig::lan(), n);
     for (row, start) in starts {
         let member = MemberIndex(row);
-        suspicions.start(Timestamp::from_millis(start), member, id("a"), timeout);
+        suspicions.start(
+            Timestamp::from_millis(start),
+            member,
+            id("a"),
+            timeout,
+            not_paused(),
+        );
         for accuser in ["b", "c", "d"] {
             suspicions.confirm(member, &id(accuser));
         }
@@ -200,7 +217,13 @@ fn short_check_needs_many_confirmed_suspicions() {
 
     let mut suspicions = at_once(0..9);
     let timeout = SuspicionTimeout::new(&SwimConfig::lan(), 100);
-    suspicions.start(Timestamp::ZERO, MemberIndex(9), id("a"), timeout);
+    suspicions.start(
+        Timestamp::ZERO,
+        MemberIndex(9),
+        id("a"),
+        timeout,
+        not_paused(),
+    );
     assert_eq!(
         short_checks(suspicions),
         9,
@@ -229,7 +252,13 @@ fn pings_and_death(at: [u64; 4]) -> Vec<(u64, SuspicionStep)> {
 #[test]
 fn suspect_is_pinged_three_times_before_death() {
     let mut suspicions = Suspicions::default();
-    suspicions.start(Timestamp::ZERO, MemberIndex(7), id("1"), timeout_for(2));
+    suspicions.start(
+        Timestamp::ZERO,
+        MemberIndex(7),
+        id("1"),
+        timeout_for(2),
+        not_paused(),
+    );
     assert_eq!(
         steps(&mut suspicions),
         pings_and_death([9_700, 9_800, 9_900, 10_000])
@@ -240,7 +269,13 @@ fn suspect_is_pinged_three_times_before_death() {
 fn proven_process_exit_skips_suspicion_timeout() {
     let member = MemberIndex(7);
     let mut suspicions = Suspicions::default();
-    suspicions.start(Timestamp::from_secs(1), member, id("1"), timeout_for(2));
+    suspicions.start(
+        Timestamp::from_secs(1),
+        member,
+        id("1"),
+        timeout_for(2),
+        not_paused(),
+    );
     assert!(suspicions.set_proven(member));
     assert!(
         !suspicions.set_proven(member),
@@ -250,7 +285,13 @@ fn proven_process_exit_skips_suspicion_timeout() {
     assert_eq!(steps(&mut suspicions), expected);
 
     // Proof that arrives during the final check doesn't change its schedule.
-    suspicions.start(Timestamp::ZERO, member, id("1"), timeout_for(2));
+    suspicions.start(
+        Timestamp::ZERO,
+        member,
+        id("1"),
+        timeout_for(2),
+        not_paused(),
+    );
     step(&mut suspicions, Timestamp::from_millis(9_700)).unwrap();
     suspicions.set_proven(member);
     let steps: Vec<_> = steps(&mut suspicions)
@@ -269,6 +310,7 @@ fn postponing_suspicions_shifts_every_deadline() {
             MemberIndex(member),
             id("9"),
             timeout_for(1),
+            not_paused(),
         );
     }
     suspicions.postpone(Duration::from_secs(30));

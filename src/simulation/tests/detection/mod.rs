@@ -3,6 +3,7 @@
 mod blocked_udp;
 mod broken_links;
 mod detection_time;
+mod pauses;
 mod slow_links;
 mod suspension;
 

@@ -29,7 +29,7 @@ pub(super) fn covers(outer: &Window, inner: &Window) -> bool {
 
 /// A run's faults and when they were active. Crashes and leaves are recorded in each node's history
 /// instead.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(super) struct Faults {
     rules: Vec<(Window, FaultRule)>,
     /// The rule that blocks UDP. Links behind this firewall still count as clean, except during
@@ -87,6 +87,14 @@ impl Faults {
             }
         }
         faults
+    }
+
+    /// Returns the pauses shorter than `limit`, and all the other faults.
+    pub(super) fn split_off_pauses(&self, limit: Duration) -> (Vec<(Window, NodeId)>, Self) {
+        let mut rest = self.clone();
+        let is_short = |(span, _): &mut (Window, NodeId)| *span.end() < *span.start() + limit;
+        let short = rest.pauses.extract_if(.., is_short).collect();
+        (short, rest)
     }
 
     /// Returns `true` if no fault affected either member or the link between them during `window`.

@@ -25,6 +25,7 @@ use super::{Promise, keeps_promises, run, secs};
 use crate::scenario::FaultMix;
 use crate::{FaultEffect, LinkSet, NodeId, for_each_seed};
 use phalanx_node::transport::Transport::{Quic, Tcp};
+use phalanx_test_support::seeds;
 
 const DEAF_SEED: u64 = 168;
 
@@ -844,6 +845,46 @@ fn ineffective_revocation_breaks_its_promise() {
                 "{breach:?} should be reported: {text}"
             );
         }
+        Ok(())
+    });
+}
+
+/// Overlapping pauses just under the failure timeout, which random durations rarely come close to.
+const LONGEST_PAUSES: &str = "[{at: 5s, for: 9990ms, pause: n2}, {at: 9s, for: 9990ms, pause: n3}]";
+
+#[test]
+fn random_clusters_survive_longest_pauses() {
+    for_each_seed(seeds(1..=40), async |network| {
+        let drawn = Setup::draw(network.transcript().seed());
+        let setup = Setup {
+            transport: drawn.transport,
+            members: drawn.members,
+            security: drawn.security,
+            is_wan: drawn.is_wan,
+            workload: vec![Metadata, Request],
+            ..base()
+        };
+        let report = run(network, setup, Some(LONGEST_PAUSES)).await?;
+        assert_eq!(report.verdicts.checked[&Promise::PausedMemberStaysAlive], 2);
+        keeps_promises(&report)
+    });
+}
+
+#[test]
+fn fatal_pause_breaks_its_promise() {
+    for_each_seed([1], async |network| {
+        let setup = Setup {
+            imitated_bug: Some(Bug::ShortFailureTimeout),
+            ..base()
+        };
+        let broken = run(network, setup, Some(LONGEST_PAUSES))
+            .await?
+            .verdicts
+            .broken;
+        assert!(
+            broken.keys().eq([&Promise::PausedMemberStaysAlive]),
+            "{broken:?}"
+        );
         Ok(())
     });
 }

@@ -69,11 +69,13 @@ pub(super) struct Setup {
     pub(super) imitated_bug: Option<Bug>,
 }
 
-/// A bug that the members' program can imitate by misreporting what its node said.
+/// A bug that the members' program can imitate by misconfiguring its node or misreporting what the
+/// node said.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Bug {
     EmptyViewAfterStop,
     ReadyAtFirstPeer,
+    ShortFailureTimeout,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -59,6 +59,36 @@ fn killed_daemon_is_declared_dead_and_rejoins() {
     );
 }
 
+/// With these settings, a lost host would be declared dead 1 s after becoming suspect.
+#[test]
+fn stopped_process_outlasts_suspicion_floor() {
+    let fixture = BrokerFixture::new(2);
+    let security = fixture.certificates();
+    let brokers = [0, 1].map(|id| {
+        let mut variables = fixture.variables(id, &security[id], &[0]);
+        let settings = [
+            ("ZEEBE_BROKER_CLUSTER_MEMBERSHIP_FAILURETIMEOUT", "10m"),
+            ("ZEEBE_BROKER_CLUSTER_MEMBERSHIP_PROBEINTERVAL", "300ms"),
+            ("ZEEBE_BROKER_CLUSTER_MEMBERSHIP_SUSPICIONFLOOR", "1s"),
+        ];
+        variables.extend(settings.map(|(name, value)| (name, value.to_owned())));
+        fixture.start_with_env(id, &variables)
+    });
+    let [observer, paused] = &brokers;
+    wait_for_view(&[observer, paused], &alive(0..2));
+
+    paused.process.stop();
+    seen_by_all(&[observer], 1, &["suspect", "dead"], now());
+    let suspected = now();
+    wait_until("two seconds have passed", TIMEOUT, || passed(suspected, 2));
+    paused.signal("CONT");
+    wait_for_view(&[observer, paused], &alive(0..2));
+    for broker in &brokers {
+        let deaths = broker.events("MemberDied");
+        assert!(deaths.is_empty(), "nobody should die: {deaths:?}");
+    }
+}
+
 /// A machine is paused for a few seconds during a migration, and someone starts a copy of it.
 #[test]
 fn cloned_node_cannot_take_id_of_paused_member() {
