@@ -4,11 +4,7 @@
 //! successes, so the node keeps probing at full speed while ping-reqs and bursts add to its load.
 //! If a single member acks late, it is probably just far away. But if two different members ack
 //! late in a row, the node raises its local health score and holds off on bursts until an ack
-//! arrives on time.
-//!
-//! In simulations where three of ten nodes were overloaded, this cut false suspicions and false
-//! deaths by two thirds or more. The cost is that when every round trip exceeds the probe timeout,
-//! detection takes 7.4 s instead of 5.8 s.
+//! arrives on time. The cost is slower detection when every round trip exceeds the probe timeout.
 //!
 //! Asking relays and falling back to TCP costs ten times as many messages as a direct ping, and
 //! often a TLS handshake. If acks are late because nodes are short of CPU, that would only make
@@ -21,41 +17,24 @@
 use std::time::Duration;
 
 use crate::swim::SwimConfig;
-use crate::swim::probe::awareness::LocalHealth;
 use crate::swim::state::index::MemberIndex;
-
-/// An ack to a probe's direct ping.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct DirectAck {
-    pub(crate) from: MemberIndex,
-    pub(crate) round_trip: Duration,
-    /// Whether the ack missed its probe's `late_after` timeout, or even the end of the probe.
-    pub(crate) is_late: bool,
-}
 
 #[derive(Debug, Default)]
 pub(crate) struct LateAcks {
     /// Up to two members that have acked late since the last timely ack.
     members: Vec<MemberIndex>,
-    /// The longest recent round trip above `probe_timeout`. It decays with every ack.
+    /// The longest recent round trip. It decays with every ack.
     peak: Duration,
 }
 
 impl LateAcks {
-    pub(crate) fn record(&mut self, ack: DirectAck, config: &SwimConfig, health: LocalHealth) {
-        if !ack.is_late {
+    /// Records an ack to a probe's direct ping.
+    pub(crate) fn record(&mut self, from: MemberIndex, round_trip: Duration, is_late: bool) {
+        self.peak = round_trip.max(self.peak * 3 / 4);
+        if !is_late {
             self.members.clear();
-        } else if !self.is_slow() && !self.members.contains(&ack.from) {
-            self.members.push(ack.from);
-        }
-
-        self.peak = self.peak * 3 / 4;
-        // Unlike `is_late`, this ignores local health, so that the estimate is still there when the
-        // score recovers and the timeouts shrink again.
-        if ack.round_trip > config.probe_timeout {
-            // Without the cap, one ack from a member that was paused would take long to decay.
-            let cap = health.scale(config.effective_probe_interval());
-            self.peak = self.peak.max(ack.round_trip.min(cap));
+        } else if !self.is_slow() && !self.members.contains(&from) {
+            self.members.push(from);
         }
     }
 
@@ -64,8 +43,7 @@ impl LateAcks {
         self.members.len() > 1
     }
 
-    /// Returns how long to wait for an answer before sending anything more to get one. This decays
-    /// towards zero while acks arrive on time.
+    /// Returns how long to wait for an answer before sending anything more to get one.
     pub(crate) fn patience(&self) -> Duration {
         self.peak * 2
     }

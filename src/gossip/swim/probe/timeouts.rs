@@ -8,7 +8,8 @@
 //! ```
 //!
 //! These are the default times on a healthy node. [`ProbeTimeouts::new`] computes the length of
-//! each phase when the probe starts, and nothing changes it afterwards.
+//! each phase when the probe starts, and nothing changes it afterwards. A probe that is acked over
+//! TCP has succeeded, but stays open for at least `retry` to find out whether UDP works too.
 //!
 //! # Measures of slowness
 //!
@@ -59,11 +60,11 @@ impl ProbeTimeouts {
         let interval = scale(config.effective_probe_interval());
 
         // A slow node would otherwise accuse members whose acks are merely queued.
-        let total_min = interval.max(late_acks.timeout_floor(config));
+        let wait_min = interval.max(late_acks.timeout_floor(config));
         // Relays and TCP are expensive, so hold them back while a late ack is still likely.
-        let direct = late_acks.patience().min(total_min / 2).max(timeout);
+        let direct = late_acks.patience().min(wait_min / 2).max(timeout);
         // That wait mustn't come out of the relays' time, since they need two round trips.
-        let indirect = (interval - timeout).max(total_min - direct);
+        let indirect = (interval - timeout).max(wait_min - direct);
         Self {
             late_after: timeout,
             direct,
@@ -72,13 +73,30 @@ impl ProbeTimeouts {
             retry: config.probe_timeout,
         }
     }
+
+    /// Returns how long the TCP fallback gets.
+    pub(crate) fn fallback(&self) -> Duration {
+        self.indirect + self.grace
+    }
+
+    /// Returns the maximum time that the probe waits for a first answer.
+    pub(crate) fn total(&self) -> Duration {
+        self.direct + self.fallback()
+    }
+
+    /// Returns an upper bound on [`Self::total`], however slow the node becomes.
+    pub(crate) fn total_max(config: &SwimConfig) -> Duration {
+        let scale = config.awareness_max.saturating_add(1);
+        let interval = config.effective_probe_interval().saturating_mul(scale);
+        let before_grace = config.failure_timeout.max(interval.saturating_mul(2));
+        before_grace.saturating_add(interval)
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::ProbeCause::{Burst, Turn};
     use super::*;
-    use crate::swim::extensions::late_acks::DirectAck;
     use crate::swim::probe::awareness::HealthEvent;
     use crate::swim::state::index::MemberIndex;
 
@@ -92,14 +110,10 @@ mod tests {
         }
         let mut late_acks = LateAcks::default();
         for (member, millis) in (1..).zip(late_millis) {
-            let ack = DirectAck {
-                from: MemberIndex(member),
-                round_trip: Duration::from_millis(*millis),
-                is_late: true,
-            };
-            late_acks.record(ack, &config, health);
+            late_acks.record(MemberIndex(member), Duration::from_millis(*millis), true);
         }
         let timeouts = ProbeTimeouts::new(&config, cause, health, &late_acks);
+        assert!(timeouts.total() <= ProbeTimeouts::total_max(&config));
         [timeouts.direct, timeouts.indirect, timeouts.grace].map(|phase| phase.as_millis())
     }
 
@@ -122,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn failure_timeout_limits_slow_probes() {
+    fn grace_starts_after_at_most_failure_timeout() {
         assert_eq!(phases(Turn, 3, &[4_000, 4_000]), [5_000, 5_000, 4_000]);
     }
 }
