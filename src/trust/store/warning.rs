@@ -84,10 +84,10 @@ pub enum TlsWarning {
         /// The regular expression as configured.
         pattern: String,
     },
-    /// The revocation file has no entries.
+    /// The revocation file contains neither entries nor comments.
     #[error(
-        "{file} is empty, so nothing is revoked. Run `phalanx certs revoke node.pem` to generate \
-         an entry"
+        "{file} is empty, so nothing is revoked. Restore its entries, or add a `#` comment if it \
+         shouldn't have any"
     )]
     NothingRevoked {
         /// The path to the revocation file.

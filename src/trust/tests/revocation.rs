@@ -129,15 +129,12 @@ fn revocation_file_accepts_only_hashes() {
 }
 
 #[test]
-fn empty_revocation_file_causes_warning() {
+fn only_blank_revocation_file_causes_warning() {
     let node = RevocationFixture::new();
-    for file in ["", "# nobody yet\n"] {
+    for (file, is_blank) in [("", true), (" \n", true), ("# nobody yet\n", false)] {
         let (_, warnings) = node.load(file).unwrap();
         let is_named = |warning| matches!(warning, TlsWarning::NothingRevoked { .. });
-        assert!(
-            warnings.into_iter().any(is_named),
-            "{file:?} should produce a warning"
-        );
+        assert_eq!(warnings.into_iter().any(is_named), is_blank, "{file:?}");
     }
 }
 

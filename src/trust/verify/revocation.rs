@@ -34,6 +34,8 @@ pub struct RevocationList {
     /// Undoing the revocation takes that many commented-out lines. A key can be revoked again below
     /// an old comment, and a file that is truncated between the two must not readmit it.
     keys: BTreeMap<Fingerprint, usize>,
+    /// Whether the file contained nothing at all, not even a comment.
+    is_blank: bool,
 }
 
 /// The contents of a revocation file.
@@ -42,6 +44,7 @@ struct Entries {
     lines: BTreeMap<Fingerprint, LineCounts>,
     /// The error for the first invalid line.
     invalid: Option<CertLoadError>,
+    is_blank: bool,
 }
 
 /// How many lines name one key.
@@ -98,10 +101,15 @@ impl RevocationList {
 
     /// Applies the file's entries, returning the keys that stay revoked without an entry.
     fn merge_file(&mut self) -> Result<Vec<Fingerprint>, CertLoadError> {
-        let Entries { lines, invalid } = match &self.file {
+        let Entries {
+            lines,
+            invalid,
+            is_blank,
+        } = match &self.file {
             Some(file) => Entries::read(file)?,
             None => Entries::default(),
         };
+        self.is_blank = is_blank;
         for (key, counts) in &lines {
             if counts.active > 0 {
                 self.keys.insert(*key, counts.active + counts.commented);
@@ -136,12 +144,11 @@ impl RevocationList {
         self.keys.len()
     }
 
-    /// Warns if a file is configured but revokes nothing.
+    /// Warns about a blank file, which a failed download may have left behind. A file containing
+    /// only comments is normal until the first key is revoked.
     pub(crate) fn empty_warning(&self) -> Option<TlsWarning> {
         let file = self.file()?.display().to_string();
-        self.keys
-            .is_empty()
-            .then_some(TlsWarning::NothingRevoked { file })
+        (self.is_blank && self.keys.is_empty()).then_some(TlsWarning::NothingRevoked { file })
     }
 
     /// Fails if the certificate's public key has been revoked.
@@ -165,7 +172,10 @@ impl Entries {
         let input = LoadedPem::read(CertSource::RevokedCertificates, file)?;
         let text = String::from_utf8_lossy(input.bytes()).replace("\r\n", "\n");
         let lines = text.trim_start_matches('\u{feff}').split(['\n', '\r']);
-        let mut entries = Self::default();
+        let mut entries = Self {
+            is_blank: lines.clone().all(|line| line.trim().is_empty()),
+            ..Self::default()
+        };
         for (text, line) in lines.map(str::trim).zip(1..) {
             let is_comment = text.starts_with('#');
             if text.is_empty() || (is_comment && !contains_hash(text)) {
