@@ -49,6 +49,7 @@ def main():
     run(
         [binary, "certs", "dev", "--nodes", "3", work / "certificates"], stdout=subprocess.DEVNULL
     )
+    (work / "certificates/revoked.txt").write_text("# Revoked keys\n")
     os.environ |= {
         "PHALANX_IMAGE": IMAGE,
         "PHALANX_CERTIFICATES": str(work / "certificates"),

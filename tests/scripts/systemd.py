@@ -69,6 +69,7 @@ def install(binary, work):
     settings.mkdir()
     for made, name in [("yaml", "config.yaml"), ("pem", "certificate.pem"), ("key", "key.pem")]:
         shutil.copy(work / f"nodes/node0.{made}", settings / name)
+    shutil.copy(work / "nodes/revoked.txt", settings)
     shutil.chown(settings / "key.pem", group=GROUP)
     (settings / "key.pem").chmod(0o640)
 

@@ -18,6 +18,7 @@ x-environment: &environment
   ZEEBE_BROKER_CLUSTER_INITIALCONTACTPOINTS: brokers:26502
   ZEEBE_BROKER_CLUSTER_CLUSTERNAME: compose
   ZEEBE_BROKER_NETWORK_SECURITY_ENABLED: "true"
+  ZEEBE_BROKER_NETWORK_SECURITY_REVOKEDCERTIFICATESPATH: /certificates/revoked.txt
   # The management port is reachable from outside the container, so protect it with a token and TLS.
   MANAGEMENT_SERVER_ADDRESS: 0.0.0.0
   MANAGEMENT_SERVER_TOKEN: ${PHALANX_TOKEN:?set it to a secret for the management ports}

@@ -73,6 +73,7 @@ spec:
             - {name: ZEEBE_BROKER_NETWORK_SECURITY_PRIVATEKEYPATH, value: /certificates/tls.key}
             # cert-manager puts the CA certificate in a separate file.
             - {name: ZEEBE_BROKER_NETWORK_SECURITY_TRUSTEDCERTIFICATESPATH, value: /certificates/ca.crt}
+            - {name: ZEEBE_BROKER_NETWORK_SECURITY_REVOKEDCERTIFICATESPATH, value: /revoked/revoked.txt}
             # Expose metrics and probes on a separate port. The management port stays on loopback, so it doesn't
             # need a token.
             - {name: MANAGEMENT_SERVER_METRICS_PORT, value: "9601"}
@@ -105,11 +106,16 @@ spec:
             capabilities: {drop: [ALL]}
           volumeMounts:
             - {name: certificates, mountPath: /certificates, readOnly: true}
+            - {name: revoked, mountPath: /revoked, readOnly: true}
       volumes:
         - name: certificates
           secret:
             secretName: phalanx-certificates
             defaultMode: 0440
+        # Create this ConfigMap first. If it were defined here, reapplying the manifest would erase its entries.
+        #   kubectl create configmap phalanx-revoked --from-literal=revoked.txt='# Revoked keys'
+        - name: revoked
+          configMap: {name: phalanx-revoked}
 ---
 apiVersion: policy/v1
 kind: PodDisruptionBudget

@@ -213,6 +213,7 @@ class Brokers:
         wait_until("the default service account", lambda: self.kubectl("get", "serviceaccount/default"))
         run(self.binary, "certs", "ca", WORK / "keys/ca")
         self.write_secret()
+        self.kubectl("create", "configmap", "phalanx-revoked", "--from-literal=revoked.txt=# Revoked keys")
         manifest = MANIFEST.read_text().split("# A CA for this cluster alone")[0]
         self.kubectl("apply", "-f", "-", input=manifest.replace("image: phalanx:0.1.0", f"image: {image}"))
         self.wait_until_formed()

@@ -18,6 +18,11 @@ use phalanx_node::wall_clock;
 use phalanx_trust::issue::{Ca, FileBatch, NodeCertRequest, NodeKey, SigningRequest};
 use phalanx_trust::{CertLoadError, Passphrase};
 
+/// The revocation file that all generated settings share. A running node can't be given one, so it
+/// has to be in place before a key leaks.
+const REVOCATION_FILE: &str = "revoked.txt";
+const REVOCATION_HEADER: &str = "# Revoked keys. Add entries with `phalanx certs revoke`.\n";
+
 #[derive(Debug, clap::Args)]
 pub(super) struct NodeCertArgs {
     /// Output directory.
@@ -104,6 +109,11 @@ impl NodeCertArgs {
         for id in &self.id {
             text += &self.issue_one(id, &ca, &mut files, now)?;
         }
+        let has_settings = !matches!(self.settings, SettingsFormat::None);
+        let revoked = self.directory.join(REVOCATION_FILE);
+        if has_settings && !revoked.exists() {
+            files.add(revoked.clone(), REVOCATION_HEADER.to_owned());
+        }
         files.write()?;
         if self.request.is_some() {
             text += "\nThe private key is still on the machine that created the request. Move it \
@@ -113,7 +123,13 @@ impl NodeCertArgs {
             "\nGive each node only its own files. Keep {} off the nodes.",
             ca_key.display()
         );
-        if self.contact.is_empty() && !matches!(self.settings, SettingsFormat::None) {
+        if has_settings {
+            text += &format!(
+                "\nEvery node also needs {}, or the cluster's revocation file if it already has one.",
+                revoked.display()
+            );
+        }
+        if has_settings && self.contact.is_empty() {
             eprintln!(
                 "warning: no contact points given, so each node will form its own cluster. Pass \
                  --contact or set initialContactPoints in each file"
@@ -209,9 +225,11 @@ impl NodeCertArgs {
             }
         }
         settings.push((table::TLS_ENABLED.key(role), json!(true)));
+        let revoked = self.directory.join(REVOCATION_FILE);
         for (row, file) in [
             (&table::CERTIFICATE_CHAIN_PATH, chain),
             (&table::PRIVATE_KEY_PATH, key),
+            (&table::REVOKED_CERTIFICATES_PATH, &revoked),
         ] {
             let installed = match (&self.installed_in, file.file_name()) {
                 (Some(directory), Some(name)) => directory.join(name),

@@ -206,6 +206,7 @@ fn generated_configs_pass_config_check() {
         "ZEEBE_BROKER_CLUSTER_INITIALCONTACTPOINTS=a:1,127.0.0.1:2",
         "ZEEBE_BROKER_NETWORK_SECURITY_ENABLED=true",
         "ZEEBE_BROKER_NETWORK_SECURITY_PRIVATEKEYPATH=/etc/x/node0.key",
+        "ZEEBE_BROKER_NETWORK_SECURITY_REVOKEDCERTIFICATESPATH=/etc/x/revoked.txt",
         "ZEEBE_BROKER_NETWORK_SECURITY_PEERIDENTITY_COMMONNAME=node-{memberId}",
     ] {
         assert!(
@@ -213,6 +214,19 @@ fn generated_configs_pass_config_check() {
             "expected {line:?} in: {text}"
         );
     }
+}
+
+#[test]
+fn added_node_inherits_earlier_revocations() {
+    let dir = tempfile::tempdir().unwrap();
+    let dir = dir.path();
+    assert_succeeds(dir, "ca ca");
+    assert_succeeds(dir, "node nodes --ca ca/ca.pem --id 0");
+    assert_succeeds(dir, "revoke nodes/node0.pem --to nodes/revoked.txt");
+    assert_succeeds(dir, "node nodes --ca ca/ca.pem --id 1");
+    let output = certs(dir, "inspect nodes/node0.pem --config nodes/node1.yaml");
+    let verdict = String::from_utf8(output.stdout).unwrap();
+    assert!(verdict.contains("refused: CertificateRevoked"), "{verdict}");
 }
 
 /// The certificates must be valid for both client and server use.
