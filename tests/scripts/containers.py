@@ -175,7 +175,11 @@ class Engine:
             "#!/bin/sh\ntest -f Cargo.lock && install -D /usr/local/bin/phalanx target/dist/phalanx\n"
         )
         (context / "cargo").chmod(0o755)
-        (context / "Dockerfile").write_text(f"FROM {base}\nCOPY cargo phalanx /usr/local/bin/\n")
+        # This stands in for the Rust image's root CAs.
+        run([binary, "certs", "ca", context], stdout=subprocess.DEVNULL)
+        (context / "Dockerfile").write_text(
+            f"FROM {base}\nCOPY cargo phalanx /usr/local/bin/\nCOPY ca.pem /etc/ssl/certs/ca-certificates.crt\n"
+        )
         run([self.command, "build", "-q", "-t", BUILDER, context])
         return BUILDER
 

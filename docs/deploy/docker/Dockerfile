@@ -10,6 +10,8 @@ RUN cargo build --locked --profile dist --package phalanx-cli
 
 FROM ${BASE}
 COPY --from=build /src/target/dist/phalanx /usr/local/bin/phalanx
+# The slim image has no root CAs, which nodes need in order to verify certificates from a public CA.
+COPY --from=build /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/
 # Cluster port (TCP and UDP) and management port.
 EXPOSE 26502/tcp 26502/udp 9600/tcp
 # Use a numeric id, since the base image has no account for Phalanx.
