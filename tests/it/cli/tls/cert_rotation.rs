@@ -195,20 +195,19 @@ fn daemon_restarted_during_ca_rotation_rejoins() {
     wait_for_view(&brokers.iter().collect::<Vec<_>>(), &alive(0..3));
 }
 
-/// An intruder has joined using a leaked CA key, and must be expelled as soon as the operator stops
-/// trusting that CA.
+/// Broker 2 never gets the new files, so the operator finishes the rollout without it.
 #[test]
 fn reload_with_no_overlap_flag_distrusts_old_ca() {
-    let leaked = TestCa::new("leaked");
+    let old = TestCa::new("old");
     let new = TestCa::new("new");
     let fixture = BrokerFixture::new(3);
     let secret = MountedSecret { fixture: &fixture };
-    secret.replace(&[0, 1, 2], &leaked, ChainFile::WithCa);
+    secret.replace(&[0, 1, 2], &old, ChainFile::WithCa);
     let brokers = secret.start_cluster();
     secret.replace(&[0, 1], &new, ChainFile::WithCa);
-    let with_intruder = alive([0, 1, 2]);
+    let with_straggler = alive([0, 1, 2]);
     for broker in &brokers[..2] {
-        wait_until("the node waits for the intruder", TIMEOUT, || {
+        wait_until("the node waits for the straggler", TIMEOUT, || {
             let seen = broker.get("/certificates")?;
             if seen["next"]["distrusted_by"][0]["member"] == "2" {
                 Ok(())
@@ -216,7 +215,7 @@ fn reload_with_no_overlap_flag_distrusts_old_ca() {
                 Err(seen.to_string())
             }
         });
-        wait_for_view(&[broker], &with_intruder);
+        wait_for_view(&[broker], &with_straggler);
     }
     // Both the log and the command tell the operator how to expel it.
     let hint = "run `phalanx certs reload --no-overlap`";
