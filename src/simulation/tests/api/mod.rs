@@ -10,4 +10,5 @@ mod readiness;
 mod refused_joins;
 mod shard_leases;
 mod slow_dials;
+mod stalled_connections;
 mod upgrade;
