@@ -332,7 +332,7 @@ fn short_pause_causes_no_false_death() {
 
 #[test]
 fn cluster_converges_within_5s_after_long_pause() {
-    for length in [secs(8), secs(30), secs(120)] {
+    for length in [secs(8), secs(14), secs(30), secs(120)] {
         let times: Vec<_> = seeds(1..=5).map(|seed| pause(seed, length).1).collect();
         print_figure(
             &format!("paused for {length:?}, healed after"),
