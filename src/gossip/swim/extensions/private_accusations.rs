@@ -10,9 +10,6 @@
 //! on every gossip tick, unless recent acks were [late](super::late_acks). The answer is then
 //! probably just slow too, so the node gives it time to arrive.
 //!
-//! In simulations where one of ten nodes lost 80 % of its packets for two minutes, healthy members
-//! suspected each other 0.2 times per run, against 205 times without this extension.
-//!
 //! Tested by `unhealthy_node_does_not_gossip_suspicions`, `private_suspicion_is_sent_through_relay`
 //! and `private_suspicion_is_repeated_less_often_after_late_acks`.
 
