@@ -113,6 +113,9 @@ impl Membership {
         rejection: Option<String>,
     ) {
         self.context.now = now;
+        if refusal.code == RefusalCode::Unreachable {
+            self.discovery.handle_unreachable(refusal.peer);
+        }
         self.links
             .close_failed(&mut self.context, link, refusal, rejection);
         self.run_to_quiescence();
