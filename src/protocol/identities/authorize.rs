@@ -26,12 +26,14 @@ pub(crate) fn listener(
 }
 
 /// Checks that the peer's generation is in our view. Dead members pass, so that they can connect to
-/// refute their death.
+/// refute their death, but a member that was locked out after a switch must bring its new record
+/// by joining.
 pub(crate) fn member(
     certificates: &MemberCertificates<'_>,
     peer: &PeerInfo,
 ) -> Result<(), RefusalCode> {
-    if certificates.is_member(peer) {
+    let verified = &certificates.identities.verified;
+    if certificates.is_member(peer) && !verified.needs_new_record(peer.id.as_str()) {
         Ok(())
     } else {
         Err(RefusalCode::JoinFirst)

@@ -181,6 +181,9 @@ impl Membership {
             let rejection = IdentityRejection { code, detail };
             self.links.reject(&mut self.context, link, rejection);
         }
+        // The handshake reports its own refusal.
+        self.identities
+            .check_switched_identity(&mut self.context, &mut self.links, result);
         if result.outcome.is_ok() {
             self.identities
                 .release(&mut self.context, &self.local, &result.digest);

@@ -301,6 +301,8 @@ impl Membership {
         let context = &mut self.context;
         self.identities.cache_mut().cancel(link);
         self.identities.forget_strangers(&self.links);
+        self.identities
+            .check_switched_listener(context, &mut self.links, &closed);
         // How a refusal is reported depends on the join that it ends, so this has to come first.
         if closed.is_unexpected {
             let reason = self.outgoing.reason(closed.addr);

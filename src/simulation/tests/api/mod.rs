@@ -5,6 +5,7 @@ mod diagnosis;
 mod fanout;
 mod following_members;
 mod leave;
+mod lockout;
 mod operations;
 mod readiness;
 mod refused_joins;
