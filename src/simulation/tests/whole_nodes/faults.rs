@@ -44,6 +44,8 @@ pub(super) struct Faults {
     revoked: Option<(Window, NodeId)>,
     /// The periods in which one member may refuse another's new key.
     pub(super) key_conflicts: Vec<(Window, [NodeId; 2])>,
+    /// The period in which any member may refuse another's CA.
+    pub(super) one_step_rollout: Option<Window>,
 }
 
 impl Faults {
@@ -106,6 +108,12 @@ impl Faults {
 
     /// Like [`Self::is_clean`], but makes no allowance for noticing a UDP firewall.
     pub(super) fn is_clean_for_tcp(&self, one: NodeId, other: NodeId, window: &Window) -> bool {
+        let rollout = self.one_step_rollout.as_ref();
+        self.is_working(one, other, window) && !rollout.is_some_and(|span| overlaps(span, window))
+    }
+
+    /// Like [`Self::is_clean_for_tcp`], but makes no allowance for a rollout either.
+    pub(super) fn is_working(&self, one: NodeId, other: NodeId, window: &Window) -> bool {
         let on_link = self.rules.iter().filter(|(_, rule)| {
             one != other && (rule.links.contains(one, other) || rule.links.contains(other, one))
         });

@@ -126,6 +126,12 @@ pub(super) struct Life {
     pub(super) streams: Vec<(Window, NodeId)>,
     /// When each kind of breach was first seen, or `None` if the node never revoked anyone.
     pub(super) breaches: Option<BTreeMap<Breach, Duration>>,
+    /// The members that the node reported as locked out, from the first poll to the last that agreed.
+    pub(super) lockouts: Vec<(Window, BTreeSet<NodeId>)>,
+    /// When the node began loading files that list the new CA.
+    pub(super) trusts_new_ca_at: Duration,
+    /// When the node was first seen presenting a certificate from the new CA.
+    pub(super) switched_ca_at: Duration,
 }
 
 /// What a node knew when `Node::ready` returned.
@@ -210,6 +216,9 @@ impl Life {
             bursts: Vec::new(),
             streams: Vec::new(),
             breaches: None,
+            lockouts: Vec::new(),
+            trusts_new_ca_at: NEVER,
+            switched_ca_at: NEVER,
         }
     }
 

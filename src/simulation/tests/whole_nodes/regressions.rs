@@ -9,12 +9,14 @@ use super::addresses::AddressFaults;
 use super::addresses::Kind::{
     ExtraAddress, LostAddress, MissingAnswer, StaleAnswer, WildcardAnswer,
 };
+use super::certificates::Stage;
 use super::faults::Window;
 use super::history::NEVER;
 use super::initial_cut::InitialCut;
 use super::lasting::LastingFaults;
 use super::network_outage::NetworkOutage;
 use super::revocation::{Breach, Revocation};
+use super::rollout::Rollout;
 use super::setup::Activity::{
     Broadcast, ContactPoints, DrainAndLeave, FastMetadata, Leave, Metadata, OneWayMessage, Renewal,
     Request, SlowRequests, Stream,
@@ -60,6 +62,7 @@ fn base() -> Setup {
         network_outage: None,
         with_initial_metadata: Vec::new(),
         revocation: None,
+        rollout: None,
         has_join_token: false,
         has_two_releases: false,
         imitated_bug: None,
@@ -826,6 +829,24 @@ fn starting_node_rejects_revoked_suspect() {
         .await?;
         assert_eq!(report.verdicts.checked[&Promise::RevokedMemberStaysOut], 3);
         keeps_promises(&report)
+    });
+}
+
+/// n1 gets the new CA's files first, and switches while it is isolated.
+#[test]
+#[ignore = "takes seconds without --release"]
+fn isolated_canary_loses_its_majority() {
+    for_each_seed([1], async |network| {
+        let delays = NodeId::first(3).zip([0, 50, 50].map(secs)).collect();
+        let setup = Setup {
+            security: OwnCertificates,
+            rollout: Some(Rollout {
+                starts_at: secs(2),
+                steps: vec![(Stage::NewOnly, delays)],
+            }),
+            ..base()
+        };
+        keeps_promises(&run(network, setup, Some("[{at: 3s, for: 25s, isolate: n1}]")).await?)
     });
 }
 

@@ -12,6 +12,7 @@ use super::initial_cut::InitialCut;
 use super::lasting::LastingFaults;
 use super::network_outage::NetworkOutage;
 use super::revocation::Revocation;
+use super::rollout::Rollout;
 use super::{name, secs};
 use crate::model::rng::SimRng;
 use crate::scenario::{FaultKind, FaultMix};
@@ -61,6 +62,7 @@ pub(super) struct Setup {
     /// The members that start with metadata. The rest have none until the workload sets a key.
     pub(super) with_initial_metadata: Vec<NodeId>,
     pub(super) revocation: Option<Revocation>,
+    pub(super) rollout: Option<Rollout>,
     pub(super) has_join_token: bool,
     /// Whether each node randomly runs either the current or the next release when it starts.
     /// The next release can only be imitated in plaintext clusters without a join token.
@@ -166,6 +168,7 @@ impl Setup {
             network_outage: None,
             with_initial_metadata: Vec::new(),
             revocation: None,
+            rollout: None,
             has_join_token: SimRng::new(seed, "join token").below(3) == 0,
             has_two_releases: rng.below(2) == 0,
             imitated_bug: None,
@@ -184,6 +187,7 @@ impl Setup {
         let rng = &mut SimRng::new(seed, "initial metadata");
         setup.with_initial_metadata = setup.nodes().filter(|_| rng.below(3) == 0).collect();
         setup.revocation = Revocation::draw(seed, &setup);
+        setup.rollout = Rollout::draw(seed, &setup);
         setup
     }
 
@@ -215,7 +219,8 @@ impl Setup {
     /// removed the member's previous process. This includes a renewed key that the peers never
     /// learned about.
     pub(super) fn has_unbound_keys(&self) -> bool {
-        !self.has_identity_rule && (self.restarts_with_new_key || self.has(Activity::Renewal))
+        !self.has_identity_rule
+            && (self.restarts_with_new_key || self.has(Activity::Renewal) || self.rollout.is_some())
     }
 
     pub(super) fn revoked_member(&self) -> Option<NodeId> {
