@@ -1,9 +1,8 @@
 //! Runs the book's procedure for a leaked CA key against a cluster that an intruder has joined.
 
 use std::fs;
-use std::process::Command;
 
-use phalanx_test_support::TestCa;
+use phalanx_test_support::{TestCa, isolated_command};
 
 use super::page::MarkdownPage;
 use crate::cli::fixture::{
@@ -89,13 +88,13 @@ fn follow_guide(fixture: &BrokerFixture) {
     };
     let steps: Vec<_> = steps.iter().map(|step| step.lines.join("\n")).collect();
     let script = format!(
-        r#"phalanx() {{ env -i "$0" "$@"; }}
+        r#"phalanx() {{ "$0" "$@"; }}
         reload_all() {{ for url in {}; do phalanx certs reload --admin $url; done; }}
         {}"#,
         HONEST.map(|id| fixture.admin_url(id)).join(" "),
         steps.join("\n")
     );
-    let mut shell = Command::new("sh");
+    let mut shell = isolated_command("sh");
     shell.args(["-ec", &script, env!("CARGO_BIN_EXE_phalanx")]);
     let (code, _, errors) = run(shell.current_dir(fixture.directory()));
     assert_eq!(code, Some(0), "the commands should succeed: {errors}");
