@@ -6,7 +6,6 @@ use std::sync::{Arc, OnceLock};
 use rustls::pki_types::CertificateDer;
 
 use super::{TlsContext, TlsContextInner};
-use crate::verify::truststore::{check_v3_ca, is_self_signed};
 use crate::x509::fingerprint::Fingerprint;
 
 /// A certificate that has been removed from the files, but still vouches for existing members.
@@ -16,9 +15,6 @@ pub struct PreviousAnchor {
     pub subject: String,
     /// The certificate's fingerprint.
     pub fingerprint: Fingerprint,
-    /// Whether this is a CA or a self-signed certificate. `false` for a certificate that a CA
-    /// issued to a node.
-    pub is_ca: bool,
 }
 
 impl TlsContext {
@@ -94,8 +90,6 @@ impl TlsContext {
             .map(|anchor| PreviousAnchor {
                 subject: anchor.certificate().subject().to_string(),
                 fingerprint: Fingerprint::of(anchor.certificate().der()),
-                is_ca: check_v3_ca(anchor.certificate()).is_ok()
-                    || is_self_signed(anchor.certificate()),
             })
     }
 }
@@ -132,8 +126,6 @@ mod tests {
         );
         let previous: Vec<_> = both.previous_anchors().map(|one| one.subject).collect();
         assert_eq!(previous, ["CN=a", "CN=old"]);
-        let is_ca: Vec<_> = both.previous_anchors().map(|one| one.is_ca).collect();
-        assert_eq!(is_ca, [false, true]);
         let again = both.with_previous(&old, []);
         assert_eq!(again.anchor_count(), both.anchor_count());
         assert_eq!(new.previous_anchors().count(), 0);
