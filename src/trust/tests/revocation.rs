@@ -128,6 +128,14 @@ fn revocation_file_accepts_only_hashes() {
     }
 }
 
+/// Nodes only reread a list that is in use, so they would otherwise miss its first entry.
+#[test]
+fn list_without_entries_is_in_use() {
+    let (context, _) = RevocationFixture::new().load("# nobody yet\n").unwrap();
+    assert!(context.revocations().is_in_use());
+    assert!(!RevocationList::default().is_in_use());
+}
+
 #[test]
 fn only_blank_revocation_file_causes_warning() {
     let node = RevocationFixture::new();
