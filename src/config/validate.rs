@@ -344,13 +344,16 @@ impl<'a> ConfigValidator<'a> {
         {
             self.warn_raised(&table::SUSPICION_FLOOR, configured, floor, interval_source);
         }
-        let check = swim.final_check_duration();
-        if swim.failure_timeout < check {
-            self.warn_raised(
-                &table::FAILURE_TIMEOUT,
-                swim.failure_timeout,
-                check,
-                &table::PROBE_TIMEOUT,
+        if swim.failure_timeout < interval {
+            let setting = self.setting(&table::FAILURE_TIMEOUT);
+            let cause = self.setting(interval_source).name(&setting.source);
+            let [timeout, interval] = [swim.failure_timeout, interval].map(format_duration);
+            let text =
+                format!("{timeout} is too short for {cause}, since one probe takes {interval}");
+            self.warning(
+                setting,
+                text,
+                "raise the timeout, or lower the other setting",
             );
         }
     }

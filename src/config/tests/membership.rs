@@ -66,8 +66,12 @@ fn overridden_timing_warns_with_both_names() {
             "SUSPICIONFLOOR: 4s is too short for PROBETIMEOUT and will be raised to 9s",
         ),
         (
-            "FAILURETIMEOUT=2s PROBETIMEOUT=1s PROBEINTERVAL=3s",
-            "FAILURETIMEOUT: 2s is too short for PROBETIMEOUT and will be raised to 3s",
+            "FAILURETIMEOUT=2s PROBETIMEOUT=1s",
+            "FAILURETIMEOUT: 2s is too short for PROBETIMEOUT, since one probe takes 3s",
+        ),
+        (
+            "FAILURETIMEOUT=2s PROBEINTERVAL=5s",
+            "FAILURETIMEOUT: 2s is too short for PROBEINTERVAL, since one probe takes 5s",
         ),
     ] {
         let warnings = diagnostics(settings);

@@ -3,7 +3,6 @@
 use std::num::NonZeroUsize;
 use std::time::Duration;
 
-use super::extensions::final_check::CHECK_PINGS;
 use super::state::suspicion::{CONFIRMATIONS_MAX, SuspicionTimeout};
 use crate::member::MEMBER_ID_LEN_MAX;
 use crate::wire::datagram;
@@ -231,14 +230,6 @@ impl SwimConfig {
     #[must_use]
     pub fn effective_suspicion_floor(&self) -> Duration {
         SuspicionTimeout::new(self, 1).floor
-    }
-
-    /// Returns how long the final check takes. A suspicion lasts at least this long, even if
-    /// `failure_timeout` is shorter.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn final_check_duration(&self) -> Duration {
-        self.probe_timeout.saturating_mul(CHECK_PINGS)
     }
 
     /// Returns the minimum time to keep a tombstone, even when there are too many tombstones. This
