@@ -8,7 +8,7 @@ use std::net::{Ipv4Addr, TcpStream};
 use std::time::Duration;
 
 use base64ct::{Base64, Encoding};
-use phalanx_test_support::{isolated_command, require};
+use phalanx_test_support::{isolated_command, require, skip};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -78,7 +78,9 @@ impl BrowserPage {
             "goog:chromeOptions": { "args": options },
             "goog:loggingPrefs": { "browser": "ALL" },
         }}});
-        let opened = driver_request(port, "POST", "/session", Some(&wanted)).unwrap();
+        let opened = driver_request(port, "POST", "/session", Some(&wanted))
+            .inspect_err(|error| skip(&format!("the program chromedriver to work ({error})")))
+            .ok()?;
         page.session = opened["sessionId"].as_str().unwrap().to_owned();
         Some(page)
     }
