@@ -2,8 +2,8 @@ version: 1
 name: tuning-fast-lan
 about: >
   Ten nodes run on a quiet LAN with more frequent probes and shorter timeouts than the defaults. An
-  idle node may send at most 520 bytes per second, and the cluster must ride out a 1.5 s pause
-  without declaring anyone dead. Every member must detect a killed process within 0.5 s and a silent
+  idle node may send at most 520 bytes per second, and the cluster must ride out a 3.9 s pause
+  without declaring anyone dead. Every member must detect a killed process within 0.5 s and a lost
   host within 5 s.
 cost: quick
 duration: 110s
@@ -17,7 +17,7 @@ nodes:
       suspicionFloor: 1s
       failureTimeout: 4s
 timeline:
-  - {id: pause, at: 80s, pause: n8, for: 1500ms}
+  - {id: pause, at: 80s, pause: n8, for: 3.9s}
   - {id: kill, at: 90s, crash: n9}
   - {id: silence, at: 100s, vanish: n10}
 expect:

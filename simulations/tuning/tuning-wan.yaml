@@ -3,8 +3,8 @@ name: tuning-wan
 about: >
   Ten nodes with round-trip times of about 100 ms run with less frequent probes and longer timeouts
   than the defaults. An idle node may send at most 65 bytes per second, and the cluster must ride
-  out a 14 s pause without declaring anyone dead. Every member must detect a killed process within
-  4 s and a silent host within 35 s.
+  out a 29.9 s pause without declaring anyone dead. Every member must detect a killed process within
+  4 s and a lost host within 35 s.
 cost: quick
 duration: 240s
 nodes:
@@ -20,7 +20,7 @@ nodes:
       syncInterval: 30s
 network: {default: {latency: 40ms..60ms}}
 timeline:
-  - {id: pause, at: 120s, pause: n8, for: 14s}
+  - {id: pause, at: 120s, pause: n8, for: 29.9s}
   - {id: kill, at: 160s, crash: n9}
   - {id: silence, at: 190s, vanish: n10}
 expect:
