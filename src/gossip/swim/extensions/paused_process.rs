@@ -95,6 +95,16 @@ impl PauseAllowance {
 }
 
 impl ProbeHandler<'_> {
+    /// Probes a seemingly paused suspect next, because another member has stopped waiting for it.
+    /// Its process may have been killed or replaced since we found the port open.
+    pub(crate) fn recheck_pause(&mut self, suspect: MemberIndex) {
+        if let Some(suspicion) = self.sender.view.suspicions.get(suspect)
+            && suspicion.pause.state == PauseState::Likely
+        {
+            self.order.prioritize(suspect);
+        }
+    }
+
     /// Checks a suspect's port, if finding it open would give the suspect more time.
     pub(crate) fn check_for_pause(&mut self, suspect: MemberIndex) {
         let suspicions = &self.sender.view.suspicions;

@@ -62,3 +62,28 @@ expect:
         assert_passes(scenario, seed);
     }
 }
+
+/// With 30 members, a node's next regular probe of the suspect may be a minute away.
+#[test]
+fn end_of_pause_is_noticed_throughout_large_cluster() {
+    let killed = "[{at: 10s, pause: n3, for: 50s}, {at: 40s, crash: n3}]";
+    let replaced = "[{at: 39s, vanish: n3}, {at: 40s, readdress: {node: n31, to: n3}}]";
+    for (timeline, limit) in [(killed, 5), (replaced, 15)] {
+        let scenario = format!(
+            "
+duration: 61s
+nodes:
+  config:
+    zeebe.broker.cluster.membership.failureTimeout: 60s
+    zeebe.broker.cluster.membership.suspicionFloor: 3s
+  groups: [{{name: first, count: 30}}, {{name: successor, count: 1, start: {{later: true}}}}]
+timeline: {timeline}
+expect:
+  eventually: [{{within: {limit}s, of: 40s, seen: {{who: n3, as: dead, by: 'not:n31'}}}}]
+"
+        );
+        for seed in seeds(56..=65) {
+            assert_passes(&scenario, seed);
+        }
+    }
+}
