@@ -275,11 +275,6 @@ impl DatagramCodec {
         if !(record.udp && own.udp) {
             return Some(body);
         }
-        // We answer dead members so that they can refute. This one can't until we accept its new
-        // certificate, and our acks would let it keep its majority in the meantime.
-        if !member.state().is_live() && identities.has_switched(to) {
-            return None;
-        }
         // We've taken over the member's old address, so the datagram would just come back to us.
         if addr == own.advertised {
             return None;

@@ -29,6 +29,14 @@ impl IdentityVerifier {
         self.verified.switch(id.as_str()).is_some()
     }
 
+    /// Returns whether a member must get no acks or gossip, whatever the verdict on its identity.
+    ///
+    /// Dead members are normally answered so that they can refute. One that has switched can't do so
+    /// until we accept its new certificate, and our acks would sustain its majority in the meantime.
+    pub(crate) fn withholds_acks(&self, context: &MembershipContext, id: &MemberId) -> bool {
+        self.has_switched(id) && !context.is_live(id)
+    }
+
     /// Locks a member out if `result` rejects the identity that it has switched to.
     pub(crate) fn check_switched_identity(
         &mut self,

@@ -256,6 +256,8 @@ impl Membership {
                     self.quorum.handle_datagram_ack(&from, sent_at);
                 }
             }
+            SwimAction::Send { to, .. } | SwimAction::SendFrame { to, .. }
+                if self.identities.withholds_acks(context, &to) => {}
             SwimAction::Send { to, body } => {
                 let identities = &mut self.identities;
                 let datagrams = &mut self.datagrams;

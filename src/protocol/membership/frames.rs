@@ -76,6 +76,7 @@ impl Membership {
     ) -> Result<(), ProtocolViolation> {
         let context = &mut self.context;
         match request {
+            Request::Ping if self.identities.withholds_acks(context, from) => {}
             Request::Ping => {
                 context
                     .swim

@@ -181,6 +181,23 @@ fn unverifiable_refutation_earns_no_acks() {
     assert!(is_attacker_live(&cluster) && is_acked(&mut cluster));
 }
 
+/// A dial that began before the switch still completes with the old certificate.
+#[test]
+fn unverifiable_refutation_earns_no_acks_over_tcp() {
+    for code in [
+        RefusalCode::CertificateNotYetValid,
+        RefusalCode::CertificateExpired,
+    ] {
+        let mut cluster = cluster_with_dead_attacker();
+        cluster.rejected.insert(cluster.id(ATTACKER), code);
+        renew(&mut cluster);
+        let refutation = own_entry(&cluster, ATTACKER);
+        forward(&mut cluster, &refutation);
+        let link = connect_attacker(&mut cluster);
+        assert!(!is_served(&mut cluster, link), "{code}");
+    }
+}
+
 fn is_acked(cluster: &mut AttackCluster) -> bool {
     let is_datagram = |it: &MembershipOutput| matches!(it, MembershipOutput::Transmit { .. });
     ping(cluster).is_ok() && outputs(&mut cluster.nodes[VICTIM]).iter().any(is_datagram)
