@@ -7,7 +7,7 @@ use phalanx_test_support::TestCa;
 use rcgen::CertificateParams;
 
 use crate::cli::fixture::{BrokerFixture, BrokerProcess, BrokerSecurity, TIMEOUT, phalanx, run};
-use crate::support::wait_until;
+use crate::support::{now, wait_until};
 use crate::tls::openssl_recipes::NodeCertFiles;
 
 const HOUR: Duration = Duration::from_secs(3_600);
@@ -80,8 +80,8 @@ impl HttpsPort {
     /// Writes a day-old certificate for `localhost`.
     fn issue(&self, remaining: Duration) {
         let mut params = CertificateParams::new(["localhost".to_owned()]).unwrap();
-        params.not_before = (SystemTime::now() - 24 * HOUR).into();
-        params.not_after = (SystemTime::now() + remaining).into();
+        params.not_before = (SystemTime::from(now()) - 24 * HOUR).into();
+        params.not_after = (SystemTime::from(now()) + remaining).into();
         let certificate = self.ca.issue_with(&params);
         fs::write(self.path("key"), certificate.key).unwrap();
         fs::write(self.path("chain"), certificate.chain).unwrap();
