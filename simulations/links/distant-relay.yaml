@@ -14,3 +14,5 @@ timeline:
 expect:
   always:
     - {never: {who: all, as: suspect}, from: 20s}
+  finally:
+    - {views: truth}

@@ -13,3 +13,5 @@ timeline:
 expect:
   eventually:
     - {within: 20s, of: freeze.start, seen: {who: n2, as: dead, by: not:n2}}
+  finally:
+    - {views: truth}

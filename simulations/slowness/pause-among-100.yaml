@@ -13,3 +13,5 @@ timeline:
 expect:
   always:
     - {never: {who: all, as: dead}}
+  finally:
+    - {views: truth}

@@ -15,3 +15,5 @@ expect:
     - {never: {who: all, as: dead}, until: lost.start}
   eventually:
     - {within: 5500ms, of: lost.start, seen: {who: n2, as: dead}}
+  finally:
+    - {views: truth}
