@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Runs mutation tests, making small changes to the code and reporting any that the package's unit
-# tests fail to catch. The first three forms cover phalanx-gossip and phalanx-protocol.
+# tests fail to catch. The first three forms cover phalanx-common, phalanx-gossip and phalanx-protocol.
 #
 #   tests/scripts/mutants.sh                 mutate lines changed in the last 20 commits, for up to three minutes
 #   tests/scripts/mutants.sh BASE            mutate lines changed since BASE, with no time limit
@@ -40,7 +40,7 @@ sample() {
 }
 
 mkdir -p target
-selection=(--package phalanx-gossip --package phalanx-protocol --shuffle)
+selection=(--package phalanx-common --package phalanx-gossip --package phalanx-protocol --shuffle)
 limit=0 # none
 if [ "${1:-}" != all ] && [ "${1:-}" != admission ]; then
     # A shallow clone may have fewer commits.
