@@ -9,18 +9,19 @@
 //! `failure_timeout`. A final check that starts sooner includes a port check, so every node finds
 //! out in time without delaying the verdict on a lost host.
 //!
-//! An open port is ignored if a running process has rejected our handshake there, as a successor at
-//! the same address would. It is also ignored if UDP is disabled, which suggests a service mesh
+//! An open port is ignored if it belongs to a successor, which gives itself away by rejecting our
+//! handshake or asking to join. It is also ignored if UDP is disabled, which suggests a service mesh
 //! whose proxies accept connections even for lost hosts.
 //!
 //! Tested by `pause_just_under_failure_timeout_is_survived`.
 
 use std::time::Duration;
 
-use crate::swim::SwimConfig;
+use crate::member::MemberRecord;
 use crate::swim::probe::prober::ProbeHandler;
 use crate::swim::state::index::MemberIndex;
 use crate::swim::state::suspicion::Suspicion;
+use crate::swim::{Swim, SwimConfig};
 use phalanx_common::Timestamp;
 
 /// An observation that bears on whether a suspect is paused.
@@ -30,8 +31,8 @@ pub(crate) enum PauseEvidence {
     PortRefused,
     /// A probe went unanswered for this long.
     Silence(Duration),
-    /// A process at the suspect's address answered a probe's handshake, which then failed.
-    HandshakeRejected,
+    /// A process is running at the suspect's address, but doesn't answer as the suspect.
+    OtherProcess,
 }
 
 /// Tracks whether a suspect is paused, and how long it may stay that way.
@@ -72,7 +73,7 @@ impl PauseAllowance {
             PauseEvidence::PortOpen => self.state = PauseState::Likely,
             // The refusal may have come from a firewall.
             PauseEvidence::PortRefused => self.state = PauseState::Possible,
-            PauseEvidence::HandshakeRejected => self.state = PauseState::RuledOut,
+            PauseEvidence::OtherProcess => self.state = PauseState::RuledOut,
             PauseEvidence::Silence(duration) => {
                 self.silent_since = self.silent_since.min(now - duration);
             }
@@ -91,6 +92,20 @@ impl PauseAllowance {
 
     fn expires_at(&self) -> Timestamp {
         self.silent_since + self.failure_timeout
+    }
+}
+
+impl Swim {
+    /// Reports that a joiner has to wait for its id. If it has also taken over the current holder's
+    /// address, the open port there no longer suggests that the holder is paused.
+    pub fn handle_successor(&mut self, now: Timestamp, joiner: &MemberRecord) {
+        if let Some(index) = self.view.members.find(joiner.id.as_str())
+            && self.view.members.member(index).addr() == joiner.addr
+        {
+            let suspicions = &mut self.view.suspicions;
+            suspicions.record_evidence(now, index, PauseEvidence::OtherProcess);
+        }
+        self.finish(now);
     }
 }
 

@@ -755,6 +755,45 @@ fn regressions() -> Vec<Regression> {
             },
             faults: "[{at: 4s 421ms, for: 23s 400ms, isolate: n1}]",
         },
+        // n5 restarted with a new key, and n6 took the new process's open port for a pause.
+        Regression {
+            seed: 20309,
+            setup: Setup {
+                members: 6,
+                voters: 1,
+                security: OwnCertificates,
+                has_identity_rule: false,
+                restarts_with_new_key: true,
+                operation_gap_max: secs(3),
+                workload: vec![
+                    Broadcast,
+                    Metadata,
+                    OneWayMessage,
+                    Renewal,
+                    Request,
+                    SlowRequests,
+                    Stream,
+                ],
+                lasting: LastingFaults {
+                    lost_host: None,
+                    blocked_udp: Some((
+                        LinkSet::OutOf(NodeId(0).into()),
+                        Duration::from_micros(11_864_064)..=NEVER,
+                    )),
+                },
+                network_outage: Some(NetworkOutage(micros(23_544_426, 26_053_867))),
+                with_initial_metadata: vec![NodeId(1), NodeId(2)],
+                has_join_token: true,
+                has_two_releases: true,
+                ..base()
+            },
+            faults: "[{at: 6s 127ms, crash: n1, for: 1s 784ms}, \
+                      {at: 10s 636ms, for: 3s 650ms, oneway: {to: n3}}, \
+                      {at: 11s 464ms, restart: {down: 0s, nodes: n2}}, \
+                      {at: 15s 767ms, for: 3s 161ms, oneway: {to: n6}}, \
+                      {at: 23s 236ms, restart: {down: 0s, nodes: n5}}, \
+                      {at: 24s 517ms, for: 3s 23ms, isolate: n1}]",
+        },
     ]
 }
 
