@@ -44,7 +44,7 @@ pub(super) struct Faults {
     revoked: Option<(Window, NodeId)>,
     /// The periods in which one member may refuse another's new key.
     pub(super) key_conflicts: Vec<(Window, [NodeId; 2])>,
-    /// The period in which any member may refuse another's CA.
+    /// The period in which any member may refuse another's CA, or be backing off after a refusal.
     pub(super) one_step_rollout: Option<Window>,
 }
 

@@ -22,6 +22,8 @@ use phalanx_node::AdminHandle;
 const STEP_TIMEOUT: Duration = secs(30);
 /// How long the other nodes lag behind a canary, which is enough to outlast the chaos.
 const CANARY_LEAD: Duration = secs(40);
+/// How long nodes that refused each other may take to redial once a one-step rollout has finished.
+const REDIAL_TIME: Duration = secs(10);
 
 #[derive(Debug)]
 pub(super) struct Rollout {
@@ -105,6 +107,12 @@ impl Cluster {
     pub(super) fn one_step_rollout(&self) -> Option<Window> {
         let rollout = self.setup.rollout.as_ref().filter(|it| it.is_one_step())?;
         Some(rollout.starts_at..=self.rollout.lock().finished_at.unwrap_or(NEVER))
+    }
+
+    /// Like [`Self::one_step_rollout`], but includes the wait for the next redial.
+    pub(super) fn rollout_disruption(&self) -> Option<Window> {
+        let rollout = self.one_step_rollout()?;
+        Some(*rollout.start()..=rollout.end().saturating_add(REDIAL_TIME))
     }
 
     /// Returns a member that has yet to complete a step, and hasn't been lost or revoked.
