@@ -126,6 +126,7 @@ fn death_cause_follows_the_evidence() {
 #[test]
 fn pause_is_reported_whenever_it_was_fatal() {
     for_each_seed(seeds([1]), async |network| {
+        network.set_time_limit(Duration::from_secs(1_000));
         let [one, _two, three] = start_three(&network).await;
         let (mut observed, mut own) = (one.events(), three.events());
         let mut deaths = 0;
