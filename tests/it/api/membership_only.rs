@@ -45,7 +45,11 @@ async fn membership_only_build_works_beside_full_nodes() {
 
     lean.signal("INT");
     assert!(lean.wait(TIMEOUT).success());
-    assert!(output(&lean).contains("Left {"), "{}", output(&lean));
+    assert!(
+        output(&lean).contains("it left the cluster\n"),
+        "{}",
+        output(&lean)
+    );
     until(|| contact.member(&id).map(|member| member.state()) == Some(MemberState::Left)).await;
 
     // Mixing both kinds of build is normal, so the refusal must not be reported as an incident.
