@@ -60,6 +60,11 @@ for directory in /dev /etc /lib /lib64 /sys /usr "$sysroot" "$cargo_home" "$PWD"
 done
 mount --mkdir -t proc proc "$root/proc"
 
+# Some crates ship files that only their owner can read, so `nobody` gets its own copy.
+cp -r "$cargo_home/registry/src" "$root/crates"
+chown -R nobody "$root/crates"
+mount --bind "$root/crates" "$root$cargo_home/registry/src"
+
 # Hide all other programs.
 programs=$root/bin
 mkdir "$programs"
