@@ -14,6 +14,7 @@ timeline:
 expect:
   eventually:
     - {within: 20s, of: cut.end, views: truth}
-    - {within: 20s, of: cut.end, seen: {who: n4, as: dead, by: n3}}
+    # The death itself can be too brief to observe, since the new process rejoins immediately.
+    - {within: 20s, of: cut.end, seen: {who: n4, as: suspect, by: n3}}
   finally:
     - {after: 20s, views: truth}
