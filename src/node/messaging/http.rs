@@ -141,9 +141,9 @@ impl Messenger {
 /// letters, digits, `-` and `.` are left alone, while anything else becomes `~` followed by two hex
 /// digits. If your ids only use those characters, you don't need this function.
 #[must_use]
-pub fn host(member: &MemberId) -> String {
+pub fn host(member: &(impl AsRef<str> + ?Sized)) -> String {
     let mut host = String::new();
-    for byte in member.as_str().bytes() {
+    for byte in member.as_ref().bytes() {
         match byte {
             b'a'..=b'z' | b'0'..=b'9' | b'-' | b'.' => host.push(byte.into()),
             _ => write!(host, "~{byte:02x}").expect("writing to a String cannot fail"),
@@ -423,7 +423,7 @@ mod tests {
                 assert_eq!(member(&uri), Some(id(text)), "{uri}");
             }
         }
-        assert_eq!(host(&id("node-1.example")), "node-1.example");
+        assert_eq!(host("node-1.example"), "node-1.example");
         assert_eq!(member(&Uri::from_static("/path")), None);
     }
 }
