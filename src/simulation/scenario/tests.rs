@@ -84,6 +84,7 @@ fn missing_mapping_error_names_its_own_keys() {
         ("timeline: [crash]", "entry", "crash, cut"),
         ("expect:\n  - views: truth", "expect", "always, eventually"),
         ("expect: {always: [{never: dead}]}", "never", "who: …"),
+        ("expect: {eventually: [converged]}", "entry", "views"),
     ] {
         let error = parse(text).unwrap_err().to_string();
         let problem = format!("{name} must be a mapping");

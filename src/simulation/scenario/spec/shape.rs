@@ -24,7 +24,8 @@ pub(crate) fn expected_mapping(text: &str, root: &str, at: Location) -> Option<S
         .filter_map(Json::as_str)
         .map(|key| format!("{key}: …"))
         .collect();
-    Some(if required.is_empty() {
+    // The required keys alone aren't a valid example if the mapping also needs one of several more.
+    Some(if required.is_empty() || expected["oneOf"].is_array() {
         let keys: Vec<_> = properties(expected).map(|(key, _)| key.as_str()).collect();
         format!(
             "{name} must be a mapping; valid keys are {}",
