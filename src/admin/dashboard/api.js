@@ -19,12 +19,13 @@ async function request(path, signal) {
   const headers = token ? { Authorization: `Bearer ${token}` } : {};
   // `fetch` rejects URLs that contain a password, as the page's own URL might.
   const url = new URL(path, location.origin + location.pathname);
-  const response = await fetch(url, { headers, signal, cache: "no-store" });
+  const response = await fetch(url, { headers, signal, cache: "no-store", redirect: "manual" });
   if (response.ok) return response;
-  // The node's own errors are JSON.
-  const fallback = response.status === 401 ? "a proxy requires a login; reload the page" : `HTTP ${response.status}`;
-  const text = await response.json().then((view) => view.error, () => fallback);
-  throw new HttpError(response, text);
+  // The node never redirects, and describes its own errors in the `error` field.
+  const needsLogin = response.status === 401 || response.type === "opaqueredirect";
+  const fallback = needsLogin ? "a proxy requires a login; reload the page" : `HTTP ${response.status}`;
+  const view = await response.json().catch(() => null);
+  throw new HttpError(response, view?.error ?? fallback);
 }
 
 async function getJson(path, timeout = RESPONSE_TIMEOUT) {

@@ -58,6 +58,26 @@ fn dashboard_distinguishes_token_from_proxy_login() {
 
 #[ignore = "slow; run by `.ci/run proxy`"]
 #[test]
+fn dashboard_reports_expired_single_sign_on() {
+    for response in ["302 /elsewhere", r#"401 '{"message": "Unauthorized"}'"#] {
+        println!("the proxy responds with {response}");
+        let fixture = BrokerFixture::new(1);
+        let login = format!("if ($cookie_session != yes) {{ return {response}; }}");
+        let Some((proxy, page)) = Nginx::start(&fixture, &login).zip(BrowserPage::open()) else {
+            return;
+        };
+        let _brokers = fixture.start_cluster(&[BrokerSecurity::Plain]);
+        page.navigate(&proxy.url("login"));
+        page.navigate(&proxy.url("cluster/"));
+        page.wait_for("#attention", "No problems detected");
+
+        page.run("document.cookie = 'session=expired; Path=/'");
+        page.wait_for("#link", "a proxy requires a login");
+    }
+}
+
+#[ignore = "slow; run by `.ci/run proxy`"]
+#[test]
 fn foreign_origin_cannot_use_proxy_login() {
     let (fixture, elsewhere) = (BrokerFixture::new(1), BrokerFixture::new(1));
     let Some((proxy, page)) = Nginx::start(&fixture, COOKIE_LOGIN).zip(BrowserPage::open()) else {
