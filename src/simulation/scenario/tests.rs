@@ -130,7 +130,7 @@ fn expectations_are_described_in_words() {
         .collect();
     let expected = [
         "expect.always[0] from 2s after the start of “split” onwards: \
-         each of n2 to n3 never sees n1 as dead, left or unknown",
+         none of n2 to n3 sees n1 as dead, left or unknown",
         "expect.eventually[0] within 15s of the end of “split”: \
          each node sees exactly the running nodes",
     ];
