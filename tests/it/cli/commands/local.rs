@@ -182,6 +182,8 @@ fn local_nodes_exit_with_parent_process() {
         let base = *ports.start();
         let mut command = phalanx(&[]);
         command.args(["local", "--nodes", "2", "--base-port", &base.to_string()]);
+        // A killed process can't remove its logs.
+        command.env("TMPDIR", directory.path());
         let mut local = ChildProcess::spawn("local", &mut command, directory.path());
         wait_until("the nodes see each other", TIMEOUT, || {
             let text = String::from_utf8(local.stdout()).unwrap();
