@@ -191,15 +191,15 @@ impl LocalCluster<'_> {
             }
             let views = MemberStateMatrix::fetch(&self.plan).await;
             let table = views.to_table();
-            if table != drawn {
+            let human = if is_live {
                 let nodes = self.describe(false);
-                let human = if is_live {
-                    format!("{CLEAR}{nodes}\n{table}\n\nPress Ctrl-C to stop all nodes")
-                } else {
-                    format!("{table}\n")
-                };
+                format!("{CLEAR}{nodes}\n{table}\n\nPress Ctrl-C to stop all nodes")
+            } else {
+                format!("{table}\n")
+            };
+            if human != drawn {
                 self.print(&human, views.to_json());
-                drawn = table;
+                drawn = human;
             }
             let mut exited = self.exit_errors();
             if exited.len() == self.children.len() {
@@ -287,7 +287,7 @@ impl LocalCluster<'_> {
             .map(|(node, child)| {
                 [
                     node.id.to_string(),
-                    child.id().unwrap_or_default().to_string(),
+                    child.id().map_or("-".to_owned(), |pid| pid.to_string()),
                     node.addr.to_string(),
                     format!("http://{}", node.admin),
                 ]
