@@ -287,7 +287,9 @@ impl LocalCluster<'_> {
             .map(|(node, child)| {
                 [
                     node.id.to_string(),
-                    child.id().map_or("-".to_owned(), |pid| pid.to_string()),
+                    child
+                        .id()
+                        .map_or_else(|| "-".to_owned(), |pid| pid.to_string()),
                     node.addr.to_string(),
                     format!("http://{}", node.admin),
                 ]
