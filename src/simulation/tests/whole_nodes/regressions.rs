@@ -794,6 +794,39 @@ fn regressions() -> Vec<Regression> {
                       {at: 23s 236ms, restart: {down: 0s, nodes: n5}}, \
                       {at: 24s 517ms, for: 3s 23ms, isolate: n1}]",
         },
+        // n2's first join was cut short, and it gave up on the missing identities during its second.
+        Regression {
+            seed: 21235,
+            setup: Setup {
+                transport: Quic,
+                members: 7,
+                voters: 1,
+                security: OwnCertificates,
+                has_identity_rule: false,
+                restarts_with_new_key: true,
+                has_udp: false,
+                has_names: true,
+                is_wan: true,
+                operation_gap_max: secs(3),
+                workload: vec![
+                    Broadcast,
+                    ContactPoints,
+                    Metadata,
+                    OneWayMessage,
+                    Renewal,
+                    Request,
+                ],
+                addresses: AddressFaults {
+                    public: vec![NodeId(2), NodeId(3)],
+                    faults: vec![(micros(0, 14_022_902), NodeId(1), StaleAnswer)],
+                },
+                with_initial_metadata: [1, 5, 6].map(NodeId).into(),
+                has_join_token: true,
+                has_two_releases: true,
+                ..base()
+            },
+            faults: "[]",
+        },
     ]
 }
 
