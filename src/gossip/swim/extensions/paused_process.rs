@@ -10,8 +10,8 @@
 //! out in time without delaying the verdict on a lost host.
 //!
 //! An open port is ignored if it belongs to a successor, which gives itself away by rejecting our
-//! handshake or asking to join. It is also ignored if UDP is disabled, which suggests a service mesh
-//! whose proxies accept connections even for lost hosts.
+//! handshake or asking to join, or to a proxy that hangs up. It is also ignored if UDP is disabled,
+//! which suggests a service mesh whose proxies accept connections even for lost hosts.
 //!
 //! Tested by `pause_just_under_failure_timeout_is_survived`.
 
@@ -113,11 +113,14 @@ impl ProbeHandler<'_> {
     /// Probes a seemingly paused suspect next, because another member has stopped waiting for it.
     /// Its process may have been killed or replaced since we found the port open.
     pub(crate) fn recheck_pause(&mut self, suspect: MemberIndex) {
-        if let Some(suspicion) = self.sender.view.suspicions.get(suspect)
-            && suspicion.pause.state == PauseState::Likely
-        {
+        if self.seems_paused(suspect) {
             self.order.prioritize(suspect);
         }
+    }
+
+    pub(crate) fn seems_paused(&self, member: MemberIndex) -> bool {
+        let suspicion = self.sender.view.suspicions.get(member);
+        suspicion.is_some_and(|suspicion| suspicion.pause.state == PauseState::Likely)
     }
 
     /// Checks a suspect's port, if finding it open would give the suspect more time.

@@ -122,6 +122,7 @@ impl Swim {
         let evidence = match state {
             PortState::Open => Some(PauseEvidence::PortOpen),
             PortState::Refused => Some(PauseEvidence::PortRefused),
+            PortState::HungUp => Some(PauseEvidence::OtherProcess),
             PortState::PresumedOpen | PortState::NoResponse => None,
         };
         if let Some(evidence) = evidence
@@ -233,7 +234,8 @@ impl ProbeHandler<'_> {
     /// started.
     pub(crate) fn check_port(&mut self, member: MemberIndex) -> Option<u64> {
         let check = self.register_port_check(member)?;
-        let wait = if self.may_have_exited(member) {
+        // Once a suspect seems paused, there is time to see whether a proxy hangs up for it.
+        let wait = if self.may_have_exited(member) || self.seems_paused(member) {
             CLOSING_TIME
         } else {
             Duration::ZERO

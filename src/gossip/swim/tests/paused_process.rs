@@ -1,7 +1,7 @@
 //! Tests for how a suspect's open port affects its suspicion.
 
 use super::*;
-use PortState::{NoResponse, Open, PresumedOpen, Refused};
+use PortState::{HungUp, NoResponse, Open, PresumedOpen, Refused};
 
 /// Returns how many milliseconds a fully confirmed suspicion lasts. `port` gives the result of a
 /// port check at a given time, and `fallback` is the outcome of every TCP probe of the suspect.
@@ -63,9 +63,16 @@ fn rejected_handshake_rules_out_pause() {
     assert_eq!(millis, 3_000);
 }
 
+#[test]
+fn hang_up_rules_out_pause() {
+    let port = |millis| if millis < 5_000 { Open } else { HungUp };
+    let millis = suspicion_millis(true, FallbackProbeOutcome::Failed, port);
+    assert!((5_300..=6_400).contains(&millis), "{millis} ms");
+}
+
 /// A paused process's port stops responding once its listen backlog is full.
 #[test]
-fn only_refused_port_ends_extension() {
+fn refused_port_ends_extension() {
     for (later, expected) in [(Refused, 5_300..=6_400), (NoResponse, 9_300..=9_300)] {
         let port = |millis| if millis < 5_000 { Open } else { later };
         let millis = suspicion_millis(true, FallbackProbeOutcome::Failed, port);
