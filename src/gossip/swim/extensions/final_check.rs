@@ -33,8 +33,9 @@ pub(crate) enum CheckLength {
 impl ProbeHandler<'_> {
     /// Sends one of the final check's pings, usually along with a ping-req.
     pub(crate) fn check_suspect(&mut self, suspect: MemberIndex, ping: u32, length: CheckLength) {
-        // Waiting for the second ping spares a healthy suspect, which answers the first.
-        if ping == 1 {
+        // Waiting for the second ping spares a healthy suspect, which answers the first. The third
+        // tries again, since TCP would retransmit a lost packet too late.
+        if ping >= 1 {
             self.check_for_pause(suspect);
         }
         let relay = match (ping, length, self.known_relay(suspect)) {
