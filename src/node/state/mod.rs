@@ -7,3 +7,4 @@ pub(crate) mod connections;
 pub(crate) mod incidents;
 pub(crate) mod quorum;
 pub(crate) mod shared;
+mod watched_files;
