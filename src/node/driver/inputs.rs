@@ -42,6 +42,8 @@ enum Source {
 
 /// Anything that can wake the driver.
 pub(super) enum Input {
+    /// A task that the node can't do without has panicked.
+    BackgroundPanicked,
     Command(DriverCommand),
     /// A datagram of this length is in the receive buffer.
     Datagram(usize),
@@ -88,6 +90,7 @@ impl Inputs {
         udp: Option<&GossipSocket>,
         buffer: &mut [u8],
         tasks: &mut JoinSet<()>,
+        background: &mut JoinSet<()>,
         timeout: Option<Duration>,
     ) -> Input {
         let mut datagram = pin!(async {
@@ -104,6 +107,11 @@ impl Inputs {
             Input::Timer
         });
         poll_fn(|cx| {
+            while let Poll::Ready(Some(result)) = background.poll_join_next(cx) {
+                if result.is_err_and(|error| error.is_panic()) {
+                    return Poll::Ready(Input::BackgroundPanicked);
+                }
+            }
             for _ in 0..SOURCES.len() {
                 self.last_source = (self.last_source + 1) % SOURCES.len();
                 let input = match SOURCES[self.last_source] {
