@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use crate::admin::AdminConfig;
 use crate::diagnostic::{ConfigError, Diagnostic, Diagnostics};
-use crate::schema::{Group, Setting, SettingSpec, table};
+use crate::schema::{Setting, SettingSpec, table};
 use crate::settings::ResolvedSettings;
 use crate::source::origin::SettingSource;
 use crate::source::read_text;
@@ -111,7 +111,8 @@ pub fn load_embedded(
     read_sources(section, file, environment, &[], diagnostics)
 }
 
-/// Like [`load`], but only returns a broker's explicit membership settings and any warnings.
+/// Like [`load`], but only returns a broker's explicit membership settings, including
+/// `udpEnabled`, and any warnings.
 ///
 /// # Errors
 ///
@@ -122,14 +123,14 @@ pub fn load_membership(
     environment: impl Iterator<Item = (String, String)>,
 ) -> Result<(Vec<MembershipSetting>, Vec<Diagnostic>), ConfigError> {
     let diagnostics = Diagnostics {
-        only_group: Some(Group::Membership),
+        is_used: Some(SettingSpec::affects_detection),
         ..Diagnostics::default()
     };
     let loaded = read_sources(Role::Broker, Some(file), environment, &[], diagnostics)?;
     let settings = loaded
         .settings
         .iter()
-        .filter(|setting| setting.key.spec.group == Group::Membership && setting.is_explicit())
+        .filter(|setting| setting.key.spec.affects_detection() && setting.is_explicit())
         .flat_map(|setting| {
             setting.values().map(|value| MembershipSetting {
                 spec: setting.key.spec,

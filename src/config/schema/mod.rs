@@ -103,6 +103,12 @@ pub(super) fn keys_below(path: &str) -> impl Iterator<Item = &'static SettingKey
 }
 
 impl SettingSpec {
+    /// Returns whether `simulate --config` takes this setting from a broker's configuration.
+    #[must_use]
+    pub fn affects_detection(&self) -> bool {
+        self.group == Group::Membership || table::UDP_ENABLED.only_key().is(self)
+    }
+
     /// Returns this setting's key for `role`, or its only key if it belongs to the other role.
     #[must_use]
     pub fn key(&self, role: Role) -> &'static SettingKey {

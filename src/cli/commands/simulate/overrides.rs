@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use crate::term::output::report_warnings;
 use phalanx_common::escape_line;
-use phalanx_config::schema::{self, Group, SettingKey};
+use phalanx_config::schema::{self, SettingKey};
 use phalanx_config::{
     ConfigError, LOG_LEVEL_VARIABLE, MembershipSetting, environment, load_membership,
 };
@@ -115,5 +115,5 @@ fn warn_of_variables() {
 }
 
 fn is_overridable(key: &SettingKey) -> bool {
-    key.spec.group == Group::Membership && key.section == Some(Role::Broker)
+    key.spec.affects_detection() && key.section == Some(Role::Broker)
 }
