@@ -1,6 +1,5 @@
 //! rustls configuration, client authentication for non-cluster servers, and signed identities.
 
-#[cfg(feature = "issue")]
 pub(crate) mod client_auth;
 pub(crate) mod config;
 pub(crate) mod signed_identity;
