@@ -4,19 +4,18 @@ use clap::{Command, Subcommand};
 
 use crate::CliCommand;
 
-/// The commands that get their own line in the help, grouped by task.
+/// The visible commands, grouped by task.
 const GROUPS: [(&str, &[&str]); 4] = [
     ("Run nodes", &["local", "broker", "gateway"]),
     (
         "Inspect a cluster",
-        &["status", "members", "events", "doctor"],
+        &["status", "ready", "members", "events", "doctor"],
     ),
     ("Change a cluster", &["leave", "forget", "metadata"]),
     ("Prepare and test", &["config", "certs", "simulate"]),
 ];
 
-/// Builds the help template. Visible commands that aren't in a group are listed together on one
-/// line.
+/// Builds the help template.
 pub(crate) fn template() -> String {
     let all = CliCommand::augment_subcommands(Command::new("phalanx"));
     let mut text = "{about-with-newline}\n{usage-heading} {usage}\n".to_owned();
@@ -28,14 +27,21 @@ pub(crate) fn template() -> String {
             text += &format!("  {name:<10}{about}\n");
         }
     }
-    let is_grouped = |name: &&str| GROUPS.iter().any(|(_, names)| names.contains(name));
-    let visible = all.get_subcommands().filter(|it| !it.is_hide_set());
-    let others: Vec<_> = visible
-        .map(Command::get_name)
-        .filter(|name| !is_grouped(name))
-        .collect();
-    let others = others.join(", ");
-    text + &format!(
-        "\nMore commands: {others}. See 'phalanx help COMMAND' for details.{{after-help}}"
-    )
+    text + "\nSee 'phalanx help COMMAND' for details.{after-help}"
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::CommandFactory;
+
+    use super::*;
+
+    #[test]
+    fn help_describes_every_visible_command() {
+        let cli = crate::Cli::command();
+        for command in cli.get_subcommands().filter(|it| !it.is_hide_set()) {
+            let name = command.get_name();
+            assert!(template().contains(&format!("\n  {name} ")), "{name}");
+        }
+    }
 }
