@@ -79,6 +79,7 @@ pub(super) async fn topology(State(context): State<Arc<AdminState>>) -> Json<Top
     Json(TopologyView {
         observer: node.local().id().to_string(),
         cluster: admin.cluster().into(),
+        tls: admin.has_tls(),
         quorum: quorum(&admin),
         cluster_size: context.config.settings().cluster_size(),
         links: links.collect(),

@@ -332,7 +332,8 @@ mod tests {
                 })
             };
             let topology = json!({
-                "observer": "a", "cluster": { "name": "blue" }, "members": protocols.map(member),
+                "observer": "a", "cluster": { "name": "blue" }, "tls": false,
+                "members": protocols.map(member),
                 "links": [], "suspicions": [],
             });
             let topology = serde_json::from_value(topology).unwrap();

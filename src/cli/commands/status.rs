@@ -6,6 +6,7 @@ use super::members::settled_topology;
 use crate::client::{self, ClientArgs};
 use crate::term::exit::{CommandResult, fail_unless};
 use crate::term::output::print_result;
+use crate::term::traffic::TrafficProtection;
 use phalanx_admin::{DiagnosisView, ProblemView, QuorumView};
 
 #[derive(Serialize)]
@@ -13,6 +14,7 @@ struct StatusReport {
     ok: bool,
     member: String,
     cluster: String,
+    traffic: TrafficProtection,
     quorum: Option<QuorumView>,
     #[serde(flatten)]
     diagnosis: DiagnosisView,
@@ -26,6 +28,10 @@ pub(crate) fn run(target: &ClientArgs) -> CommandResult {
             ok: diagnosis.problems.is_empty(),
             member: topology.observer,
             cluster: topology.cluster.name,
+            traffic: TrafficProtection {
+                tls: topology.tls,
+                udp: topology.members.iter().any(|it| it.is_self && it.udp),
+            },
             quorum: topology.quorum,
             diagnosis,
         };
@@ -43,6 +49,7 @@ fn human(report: &StatusReport) -> String {
     } = &report.diagnosis;
     let mut lines = vec![
         format!("node      member {} of {}", report.member, report.cluster),
+        format!("traffic   {}", report.traffic),
         format!("members   {alive} of {expected} alive"),
     ];
     lines.extend(report.quorum.iter().map(|it| format!("quorum    {it}")));

@@ -5,3 +5,4 @@ pub(super) mod escape;
 pub(super) mod exit;
 pub(super) mod output;
 pub(super) mod terminal;
+pub(crate) mod traffic;
