@@ -5,15 +5,21 @@
 //!
 //! | module | responsibility |
 //! |---|---|
+//! | `checks` | what `--check` observes once the cluster has formed |
+//! | `outsider` | nodes that the cluster should refuse |
 //! | `overrides` | which of the user's `ZEEBE_…` variables are passed on |
 //! | `plan` | each node's ports, certificates, environment and log file |
 //! | `progress` | whether a cluster is still forming or has stalled |
 //! | `view_matrix` | how the nodes see each other |
+//! | `view_poller` | keeping the running table up to date |
 
+mod checks;
+mod outsider;
 mod overrides;
 mod plan;
 mod progress;
 mod view_matrix;
+mod view_poller;
 
 use std::io::{self, IsTerminal};
 use std::time::Duration;
@@ -28,9 +34,13 @@ use crate::daemon::signals::{INTERRUPT, SignalListener};
 use crate::term::exit::{CommandError, CommandResult, ExitStatus};
 use crate::term::output::{OutputFormat, columns, stdout_closed};
 use crate::term::terminal::CLEAR;
+use crate::term::traffic::TrafficProtection;
+use checks::{Check, CheckFailure};
+use phalanx_node::NodeConfig;
 use plan::LocalClusterPlan;
 use progress::{Progress, STALL_TIMEOUT};
 use view_matrix::MemberStateMatrix;
+use view_poller::ViewPoller;
 
 /// The minimum delay between polls with `--check`, which limits the precision of its timings.
 const CHECK_INTERVAL: Duration = Duration::from_millis(20);
@@ -46,7 +56,8 @@ pub(crate) struct LocalClusterArgs {
     /// Enable TLS with generated certificates.
     #[arg(long)]
     tls: bool,
-    /// Form the cluster, shut it down and exit. Exits with 1 after 15 seconds without progress.
+    /// Form the cluster, test its TLS, gossip and replication, then shut it down. Exits with 1 if a
+    /// check fails or makes no progress for 15 seconds.
     #[arg(long)]
     check: bool,
     /// Give node i port N+10i and management port N+10i+5 (default: 26502+10i and 9600+10i, or
@@ -82,22 +93,18 @@ async fn run_cluster(
 ) -> CommandResult {
     let signals = SignalListener::new()?;
     let plan = LocalClusterPlan::new(args)?;
-    match plan.check_settings() {
-        Ok(warnings) => {
-            for warning in warnings {
-                err.write_line(format_args!("warning: {warning}"));
-            }
-        }
-        Err(error) => {
-            // No node has started, so there are no logs worth keeping.
-            let _ = plan.remove_logs();
-            return Err(error.into());
-        }
+    let loaded = plan.load_settings().inspect_err(|_| {
+        // No node has started, so there are no logs worth keeping.
+        let _ = plan.remove_logs();
+    })?;
+    for warning in &loaded.warnings {
+        err.write_line(format_args!("warning: {warning}"));
     }
     let children = plan.nodes.iter().map(|node| node.start(&plan.overrides));
     let mut cluster = LocalCluster {
         children: children.collect::<Result<_, _>>()?,
         plan,
+        config: loaded.node,
         last_start: Instant::now(),
         signals,
         format: args.format,
@@ -123,6 +130,8 @@ async fn run_cluster(
 /// Output goes through non-blocking writers so that a stalled reader can't hold up the nodes.
 struct LocalCluster<'a> {
     plan: LocalClusterPlan,
+    /// Node 0's configuration, including the user's variables.
+    config: NodeConfig,
     /// The node processes, in the same order as `plan.nodes`.
     children: Vec<Child>,
     last_start: Instant,
@@ -133,7 +142,7 @@ struct LocalCluster<'a> {
 }
 
 impl LocalCluster<'_> {
-    /// Waits for the cluster to form, shuts it down and prints how long each step took.
+    /// Waits for the cluster to form, runs the checks, shuts it down and prints the timings.
     async fn check(&mut self) -> CommandResult {
         let mut progress = Progress::default();
         let formed = loop {
@@ -141,7 +150,7 @@ impl LocalCluster<'_> {
             let views = MemberStateMatrix::fetch(&self.plan).await;
             let took = self.last_start.elapsed();
             let Some(unconverged) = views.least_converged() else {
-                self.print(&views.to_table(), views.to_json());
+                self.print(&format!("{}\n", views.to_table()), views.to_json());
                 break took.as_secs_f64();
             };
             if let Some(exited) = self.exit_errors().pop() {
@@ -156,20 +165,19 @@ impl LocalCluster<'_> {
                 );
                 return Err(self.plan.nodes[unconverged].error(&text));
             }
-            // Slow responses mean that the nodes are short of CPU, which polling makes worse.
-            let delay = polled_at.elapsed().clamp(CHECK_INTERVAL, DRAW_INTERVAL);
             tokio::select! {
-                () = sleep(delay) => {}
+                () = sleep(poll_delay(polled_at)) => {}
                 signal = self.signals.next_shutdown() => {
                     self.leave(true).await?;
                     return Err(interrupted(signal));
                 }
             }
         };
+        self.run_checks().await?;
         let left = self.leave(false).await?.as_secs_f64();
         self.print(
             &format!(
-                "cluster formed {formed:.3} s after the last node started, shut down in \
+                "\ncluster formed {formed:.3} s after the last node started, shut down in \
                 {left:.3} s"
             ),
             json!({ "formed_secs": formed, "left_secs": left }),
@@ -177,10 +185,37 @@ impl LocalCluster<'_> {
         Ok(())
     }
 
+    /// Prints a line for each check, stopping at the first failure.
+    async fn run_checks(&mut self) -> CommandResult {
+        for check in Check::applicable(&self.plan, &self.config) {
+            let outcome = tokio::select! {
+                outcome = check.run(&self.plan.nodes, &self.config) => outcome,
+                signal = self.signals.next_shutdown() => {
+                    self.leave(true).await?;
+                    return Err(interrupted(signal));
+                }
+            };
+            let name = check.name();
+            let (verdict, text) = match &outcome {
+                Ok(text) => ("ok", text.clone()),
+                Err(CheckFailure { node, cause }) => ("FAIL", format!("node {}: {cause}", node.id)),
+            };
+            self.print(
+                &format!(" {verdict:<6}{name:<16}{text}"),
+                json!({ "check": name, "ok": outcome.is_ok(), "text": text }),
+            );
+            if let Err(CheckFailure { node, cause }) = outcome {
+                return Err(node.error(&format!("failed the {name} check: {cause}")));
+            }
+        }
+        Ok(())
+    }
+
     /// Displays the nodes' views until a signal arrives, standard output is closed or every node
     /// has exited.
     async fn show(&mut self) -> CommandResult {
         let is_live = self.format == OutputFormat::Human && io::stdout().is_terminal();
+        let mut poller = ViewPoller::start(&self.plan);
         let mut drawn = String::new();
         loop {
             // Sleep first, since the nodes need a moment to start responding.
@@ -189,7 +224,7 @@ impl LocalCluster<'_> {
                 _ = self.signals.next_shutdown() => break,
                 () = stdout_closed() => break,
             }
-            let views = MemberStateMatrix::fetch(&self.plan).await;
+            let views = poller.refresh();
             let table = views.to_table();
             let human = if is_live {
                 let nodes = self.describe(false);
@@ -298,7 +333,8 @@ impl LocalCluster<'_> {
             "Logs are deleted on success unless you pass --keep.\n".to_owned()
         } else {
             let command = self.plan.members_command();
-            format!("Open a dashboard in a browser, or run: {command}\n")
+            let traffic = self.traffic();
+            format!("Traffic: {traffic}\nOpen a dashboard in a browser, or run: {command}\n")
         };
         format!(
             "{}\n\n{}{hint}Logs: {}\n",
@@ -324,8 +360,25 @@ impl LocalCluster<'_> {
                     "log": node.log,
                 })
             });
-        json!({ "nodes": nodes.collect::<Vec<_>>(), "variables": self.plan.overrides })
+        json!({
+            "nodes": nodes.collect::<Vec<_>>(),
+            "traffic": self.traffic(),
+            "variables": self.plan.overrides,
+        })
     }
+
+    const fn traffic(&self) -> TrafficProtection {
+        TrafficProtection {
+            tls: self.config.credentials.is_some(),
+            udp: self.config.udp,
+        }
+    }
+}
+
+/// Returns how long `--check` should wait before polling again. Slow responses mean that the nodes
+/// are short of CPU, which polling makes worse.
+fn poll_delay(polled_at: Instant) -> Duration {
+    polled_at.elapsed().clamp(CHECK_INTERVAL, DRAW_INTERVAL)
 }
 
 fn interrupted(signal: &str) -> CommandError {

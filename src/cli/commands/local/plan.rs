@@ -7,15 +7,17 @@ use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::{env, fs, process};
 
+use hyper::Uri;
 use tokio::net::TcpSocket;
 use tokio::process::{Child, Command};
 
 use super::LocalClusterArgs;
 use super::overrides::Overrides;
+use crate::client::parse_admin_url;
 use crate::term::exit::{CommandError, ExitStatus};
 use crate::term::output::one_line;
 use phalanx_config::schema::{SettingKey, SettingSpec, table};
-use phalanx_config::{AdminConfig, ConfigError, Diagnostic, ResolvedSettings, environment};
+use phalanx_config::{AdminConfig, ConfigError, LoadedConfig, ResolvedSettings, environment};
 use phalanx_gossip::member::Role;
 use phalanx_node::wall_clock;
 use phalanx_trust::DevCertificates;
@@ -112,14 +114,14 @@ impl LocalClusterPlan {
         })
     }
 
-    /// Validates the first node's settings and returns the warnings, so that mistakes in the user's
-    /// variables are reported once instead of in every node's log.
-    pub(super) fn check_settings(&self) -> Result<Vec<Diagnostic>, ConfigError> {
+    /// Loads the first node's settings, so that mistakes in the user's variables are reported once
+    /// instead of in every node's log.
+    pub(super) fn load_settings(&self) -> Result<LoadedConfig, ConfigError> {
         let withheld = self.overrides.withheld();
         let inherited = environment().filter(|(name, _)| !withheld.contains(name));
         let chosen = self.nodes[0].variables.iter();
         let chosen = chosen.map(|(name, value)| ((*name).to_owned(), value.clone()));
-        Ok(phalanx_config::load(Role::Broker, None, inherited.chain(chosen))?.warnings)
+        phalanx_config::load(Role::Broker, None, inherited.chain(chosen))
     }
 
     /// Returns a command that lists the cluster's members, without `--admin` if it isn't needed.
@@ -177,6 +179,17 @@ impl LocalNodePlan {
         }
         let variables = self.variables.iter().cloned();
         command.envs(variables).spawn().map_err(failed)
+    }
+
+    pub(super) fn admin_url(&self) -> Uri {
+        parse_admin_url(&self.admin.to_string()).expect("should be host:port")
+    }
+
+    /// Returns the node's chain file, if `--tls` generated one.
+    pub(super) fn generated_chain(&self) -> Option<PathBuf> {
+        let chain = variable(&table::CERTIFICATE_CHAIN_PATH);
+        let (_, path) = self.variables.iter().find(|(name, _)| *name == chain)?;
+        Some(path.into())
     }
 
     /// Builds an error for this node that includes the tail of its log.

@@ -2,11 +2,12 @@
 
 use std::collections::BTreeMap;
 
+use hyper::Uri;
 use serde_json::{Value, json};
 use tokio::task::JoinSet;
 
 use super::plan::LocalClusterPlan;
-use crate::client::{self, parse_admin_url};
+use crate::client;
 use crate::term::output::columns;
 use phalanx_admin::MemberView;
 use phalanx_gossip::member::MemberState;
@@ -20,23 +21,25 @@ const STATES: [MemberState; 4] = [
     MemberState::Left,
 ];
 
-/// Each observer's member states, keyed by member id, or `None` if the observer didn't respond.
-pub(super) struct MemberStateMatrix(Vec<Option<BTreeMap<String, MemberState>>>);
+/// One node's view, keyed by member id.
+pub(super) type MemberStates = BTreeMap<String, MemberState>;
+
+/// Returns a node's view, or `None` if it didn't respond.
+pub(super) async fn fetch_states(admin: &Uri) -> Option<MemberStates> {
+    let members: Vec<MemberView> = client::get(admin, "/members").await.ok()?;
+    Some(members.into_iter().map(|it| (it.id, it.state)).collect())
+}
+
+/// Each node's view, or `None` if it didn't respond.
+pub(super) struct MemberStateMatrix(pub(super) Vec<Option<MemberStates>>);
 
 impl MemberStateMatrix {
     /// Queries all nodes concurrently.
     pub(super) async fn fetch(plan: &LocalClusterPlan) -> Self {
         let mut requests = JoinSet::new();
         for (index, node) in plan.nodes.iter().enumerate() {
-            let base = parse_admin_url(&node.admin.to_string()).expect("should be host:port");
-            requests.spawn(async move {
-                let members: Option<Vec<MemberView>> = client::get(&base, "/members").await.ok();
-                let states = |member: MemberView| (member.id, member.state);
-                (
-                    index,
-                    members.map(|members| members.into_iter().map(states).collect()),
-                )
-            });
+            let admin = node.admin_url();
+            requests.spawn(async move { (index, fetch_states(&admin).await) });
         }
         let seen: BTreeMap<usize, _> = requests.join_all().await.into_iter().collect();
         Self(seen.into_values().collect())
@@ -44,7 +47,7 @@ impl MemberStateMatrix {
 
     /// Returns how many nodes each node sees as alive, or zero if it didn't respond.
     pub(super) fn alive_counts(&self) -> impl Iterator<Item = usize> {
-        let count = |seen: &BTreeMap<String, MemberState>| {
+        let count = |seen: &MemberStates| {
             (0..self.0.len())
                 .filter(|id| seen.get(&id.to_string()) == Some(&MemberState::Alive))
                 .count()
@@ -70,7 +73,7 @@ impl MemberStateMatrix {
         } else {
             STATES.map(|state| format!("sees {state}")).into()
         };
-        let cells = |seen: &BTreeMap<String, MemberState>| -> Vec<String> {
+        let cells = |seen: &MemberStates| -> Vec<String> {
             let state = |id| seen.get(id).map_or("-", |state| state.as_str()).to_owned();
             let count = |state| seen.values().filter(|it| **it == state).count().to_string();
             if has_member_columns {

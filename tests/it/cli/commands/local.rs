@@ -8,22 +8,34 @@ use std::process::{Child, Stdio};
 use serde_json::Value;
 
 use crate::cli::fixture::{BrokerFixture, TIMEOUT, phalanx, request, run};
-use crate::support::{ChildProcess, free_ports, wait_until};
+use crate::support::{ChildProcess, free_ports, send_signal, wait_until};
 
 #[test]
 #[ignore = "needs a quiet machine; run by `.ci/run test`"]
 fn local_cluster_shuts_down_without_warnings() {
-    for options in [&[][..], &["--nodes", "5", "--tls"]] {
+    for (options, refusals) in [
+        (&[][..], &["SecurityMismatch"][..]),
+        (
+            &["--nodes", "5", "--tls"],
+            &["UnknownIssuer", "SecurityMismatch"],
+        ),
+    ] {
         let mut command = phalanx(&[("RUST_LOG", "phalanx=debug".to_owned())]);
         let (code, text, errors) = run(command.args(["local", "--check", "--keep"]).args(options));
         assert_eq!(code, Some(0), "{text}{errors}");
-        for log in logs(&text) {
+        for (node, log) in logs(&text).enumerate() {
             let log = std::fs::read_to_string(log).unwrap();
             assert!(!log.contains("did not close in time"), "{log}");
             // Before the last join, nodes may warn about being alone or using development
             // certificates.
             let (_, end) = log.rsplit_once("member joined").unwrap();
-            assert!(!end.contains(" WARN "), "{end}");
+            let warnings: Vec<_> = end.lines().filter(|it| it.contains(" WARN ")).collect();
+            // The check provokes these refusals on purpose.
+            let expected = if node == 0 { refusals } else { &[] };
+            assert_eq!(warnings.len(), expected.len(), "{end}");
+            for code in expected {
+                assert!(warnings.iter().any(|it| it.contains(code)), "{end}");
+            }
         }
         std::fs::remove_dir_all(log_directory(&text)).unwrap();
     }
@@ -68,6 +80,72 @@ fn local_check_reports_join_and_leave_times() {
         assert!(!keys.exists(), "the keys should be deleted on exit");
         std::fs::remove_dir_all(directory).unwrap();
     }
+}
+
+#[test]
+fn local_check_omits_only_what_settings_prevent() {
+    let all = [
+        "encrypted TCP",
+        "UDP gossip",
+        "replication",
+        "truststore",
+        "all or nothing",
+    ];
+    let [tcp, gossip, replication, ..] = all;
+    let full = format!("k={}", "v".repeat(65_535));
+    for (nodes, setting, value, omitted) in [
+        ("3", "NETWORK_SECURITY_CLIENTAUTH", "required", &[][..]),
+        (
+            "2",
+            "CLUSTER_TOKEN",
+            "0123456789abcdef0123456789abcdef",
+            &[],
+        ),
+        ("1", "CLUSTER_CLUSTERID", "a", &[tcp, gossip, replication]),
+        ("2", "NETWORK_UDPENABLED", "false", &[gossip]),
+        ("2", "CLUSTER_METADATA", &full, &[replication]),
+        (
+            "2",
+            "CLUSTER_MEMBERSHIP_GOSSIPINTERVAL",
+            "1h",
+            &[gossip, replication],
+        ),
+    ] {
+        let mut command = phalanx(&[]);
+        command.env(format!("ZEEBE_BROKER_{setting}"), value);
+        let (code, text, errors) =
+            run(command.args(["local", "--check", "--tls", "--nodes", nodes]));
+        assert_eq!(code, Some(0), "{text}{errors}");
+        for check in all {
+            let has_passed = text.contains(&format!(" ok    {check} "));
+            assert_eq!(has_passed, !omitted.contains(&check), "{check}: {text}");
+        }
+    }
+}
+
+#[test]
+fn local_table_follows_a_frozen_node() {
+    let directory = tempfile::tempdir().unwrap();
+    let base = free_ports(16).start().to_string();
+    let mut command = phalanx(&[]);
+    command.args(["local", "--tls", "--nodes", "2", "--base-port", &base]);
+    command.env("TMPDIR", directory.path());
+    let local = ChildProcess::spawn("local", &mut command, directory.path());
+    let wait_for_last_row = |row: &str| {
+        wait_until(row, TIMEOUT, || {
+            let text = String::from_utf8(local.stdout()).unwrap();
+            let is_shown = text.trim_end().ends_with(row);
+            if is_shown { Ok(text) } else { Err(text) }
+        })
+    };
+    let text = wait_for_last_row("1     alive   alive");
+    assert!(text.contains("Traffic: TLS 1.3"), "{text}");
+    let row = text.lines().nth(2).unwrap();
+    let pid = row.split_whitespace().nth(1).unwrap().parse().unwrap();
+    assert!(send_signal("STOP", pid));
+    wait_for_last_row("1     no response");
+    assert!(send_signal("CONT", pid));
+    wait_for_last_row("1     alive   alive");
 }
 
 #[test]

@@ -126,7 +126,7 @@ fn local_command_prints_json_lines() {
         .lines()
         .map(|line| serde_json::from_str(line).unwrap())
         .collect();
-    let [nodes, sees, end] = &lines[..] else {
+    let [nodes, sees, checks @ .., end] = &lines[..] else {
         panic!("unexpected output: {out}");
     };
     assert_eq!(nodes["nodes"].as_array().unwrap().len(), 2);
@@ -137,6 +137,8 @@ fn local_command_prints_json_lines() {
             .starts_with("http://127.0.0.1:")
     );
     assert_eq!(sees["sees"]["0"]["1"], "alive");
+    assert_eq!(checks.len(), 4, "{out}");
+    assert!(checks.iter().all(|check| check["ok"] == true), "{out}");
     assert!(
         end["formed_secs"].is_f64() && end["left_secs"].is_f64(),
         "{end}"

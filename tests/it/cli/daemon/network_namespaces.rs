@@ -251,6 +251,26 @@ fn run_with_stdin(program: &[&str], text: &str) -> Result<(), String> {
     }
 }
 
+#[ignore = "needs root; run by `.ci/run root`"]
+#[test]
+fn local_check_fails_when_udp_is_blocked() {
+    let Some(network) = NamespaceNetwork::new(1, &[]) else {
+        return;
+    };
+    let rules = "add table ip t\n\
+                 add chain ip t c { type filter hook input priority 0; }\n\
+                 add rule ip t c meta l4proto udp drop\n";
+    network.exec(1, &["nft", "-f", "-"], rules);
+    let directory = tempfile::tempdir().unwrap();
+    let variables = [("TMPDIR", directory.path().display().to_string())];
+    let (code, out, err) = run(&mut network.phalanx(1, &["local", "--tls", "--check"], &variables));
+    assert_eq!(code, Some(1), "{out}{err}");
+    assert!(out.contains("FAIL  UDP gossip"), "{out}{err}");
+    assert!(err.contains("no datagrams arrived"), "{err}");
+    let logs = out.lines().find_map(|line| line.strip_prefix("Logs: "));
+    assert!(fs::exists(format!("{}/node0.log", logs.unwrap())).unwrap());
+}
+
 /// Only a namespace guarantees that the default ports are free.
 #[ignore = "needs root; run by `.ci/run root`"]
 #[test]
