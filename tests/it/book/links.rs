@@ -29,7 +29,7 @@ fn book_summary_lists_every_page_once() {
 #[test]
 fn book_links_resolve_to_pages_and_headings() {
     let mut pages = pages();
-    pages.push(MarkdownPage::open("ARCHITECTURE.md"));
+    pages.extend(["ARCHITECTURE.md", "src/README.md", "tests/README.md"].map(MarkdownPage::open));
     let headings: BTreeMap<&str, Vec<String>> = pages
         .iter()
         .map(|page| (page.file.as_str(), headings(page)))
