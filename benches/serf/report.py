@@ -14,21 +14,20 @@ from network import BenchmarkError
 ROOT = Path(__file__).resolve().parents[2]
 RESULTS = ROOT / "benches/serf/results.json"
 PROGRAMS = ("Phalanx", "Serf")
-KEY_ROWS = (
+# The starved start and the packet loss need their caveats, so only the book shows them.
+README_ROWS = (
     "killed_process",
     "silent_host",
     "frozen_process",
     "pause_deaths",
-    "loss_deaths",
     "open_connections",
     "startup_cpu",
     "startup_traffic",
     "idle_cpu",
     "resident_memory",
 )
-README_ROWS = (*KEY_ROWS, "starved_formation")
 # The starved start is left out, since a bar can't show a cluster that never formed.
-CHART_ROWS = (*KEY_ROWS, "metadata", "idle_traffic")
+CHART_ROWS = (*README_ROWS, "loss_deaths", "metadata", "idle_traffic")
 
 MARGIN, HEADER_HEIGHT, PANEL_WIDTH, PANEL_HEIGHT, BAR_WIDTH = 20, 76, 360, 76, 220
 CHART_CAPTION = "Medians and ranges, each pair on its own scale. Costs are per node. Shorter is better."
