@@ -10,6 +10,7 @@ mod cluster;
 mod forged_connections;
 mod forged_datagrams;
 mod packet_injection;
+mod port_check;
 mod recording_proxy;
 mod resident_memory;
 mod unauthenticated;

@@ -6,6 +6,7 @@ use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::atomic::{AtomicU8, Ordering};
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream, UdpSocket};
@@ -21,6 +22,8 @@ pub(super) struct CapturingProxy {
     pub(super) addr: SocketAddr,
     /// The node's real address, on the same port but a different loopback IP.
     pub(super) node_addr: SocketAddr,
+    /// How long the proxy takes to close a new connection while the node is down.
+    pub(super) hang_up_delay: Mutex<Duration>,
     udp: UdpSocket,
     captured: Mutex<CapturedTraffic>,
 }
@@ -54,6 +57,7 @@ impl CapturingProxy {
         let proxy = Arc::new(Self {
             addr,
             node_addr: (Ipv4Addr::new(127, x, y, 2), addr.port()).into(),
+            hang_up_delay: Mutex::default(),
             udp,
             captured: Mutex::default(),
         });
@@ -99,7 +103,11 @@ impl CapturingProxy {
     }
 
     async fn forward_stream(self: Arc<Self>, dialer: TcpStream) -> io::Result<()> {
-        let node = TcpStream::connect(self.node_addr).await?;
+        let Ok(node) = TcpStream::connect(self.node_addr).await else {
+            let delay = *self.hang_up_delay.lock().unwrap();
+            tokio::time::sleep(delay).await;
+            return Ok(());
+        };
         let (mut from_dialer, mut to_dialer) = dialer.into_split();
         let (mut from_node, mut to_node) = node.into_split();
         tokio::spawn(async move { tokio::io::copy(&mut from_node, &mut to_dialer).await });

@@ -35,7 +35,8 @@ pub enum MembershipOutput {
         /// The member's address.
         addr: SocketAddr,
         /// How long the connection must stay open. If the remote host closes it sooner, try once
-        /// more, since the listener may have belonged to a process that was exiting.
+        /// more, since the listener may have belonged to a process that was exiting. If that
+        /// happens again, report [`HungUp`](phalanx_gossip::swim::PortState::HungUp).
         wait: Duration,
     },
     /// Flush a connection's queued frames and close it. There's no need to report the closure.

@@ -29,8 +29,8 @@
 //!
 //! The kernel closes a killed process's files one at a time, so the listener can briefly outlive
 //! the connections. After a clean close, the port is therefore only considered open if the new
-//! connection survives for [`CLOSING_TIME`]. Other checks skip this wait, because a probe needs the
-//! result before its interval ends.
+//! connection survives for [`CLOSING_TIME`]. The same goes for a suspect that seems paused, in case
+//! a proxy is about to hang up. Other checks skip this wait, since their result is needed sooner.
 //!
 //! Restarting a proxy on this node's side also closes connections and refuses new ones. With UDP,
 //! the final check still reaches X, which can then refute the suspicion. Without UDP, the proof
@@ -55,7 +55,7 @@ use phalanx_common::Timestamp;
 
 /// Maximum number of concurrent port checks.
 const PORT_CHECKS_MAX: usize = 256;
-/// How long a busy host may take to close a killed process's files.
+/// How long a busy host may take to close a killed process's files, or a proxy to hang up.
 const CLOSING_TIME: Duration = Duration::from_millis(400);
 /// Number of members to ping when looking for a witness.
 const WITNESSES: usize = 3;

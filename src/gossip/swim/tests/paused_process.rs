@@ -52,6 +52,21 @@ fn only_open_port_extends_suspicion() {
 }
 
 #[test]
+fn pause_survives_one_lost_port_check() {
+    for answered_at in [2_800, 2_900] {
+        let port = |millis| {
+            if millis == answered_at {
+                Open
+            } else {
+                NoResponse
+            }
+        };
+        let millis = suspicion_millis(true, FallbackProbeOutcome::Failed, port);
+        assert_eq!(millis, 9_300, "answered at {answered_at} ms");
+    }
+}
+
+#[test]
 fn open_port_is_ignored_without_udp() {
     let millis = suspicion_millis(false, FallbackProbeOutcome::Failed, |_| Open);
     assert_eq!(millis, 3_000);
