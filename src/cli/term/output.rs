@@ -78,9 +78,15 @@ pub(crate) async fn stdout_closed() {
     #[cfg(unix)]
     if let Ok(output) = io::stdout().as_fd().try_clone_to_owned()
         && let Ok(output) = Sender::from_owned_fd_unchecked(output)
-        && output.ready(Interest::ERROR).await.is_ok()
     {
-        return;
+        // Waiting for `Interest::ERROR` would miss closed sockets, and closed pipes on macOS.
+        while let Ok(ready) = output.ready(Interest::WRITABLE).await {
+            if ready.is_write_closed() {
+                return;
+            }
+            // Clear the readiness, so that the next wait lasts until something changes.
+            let _ = output.try_io::<()>(|| Err(io::ErrorKind::WouldBlock.into()));
+        }
     }
     // Output to a regular file is never closed by a reader.
     pending().await

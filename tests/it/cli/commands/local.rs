@@ -1,7 +1,9 @@
 //! Tests `phalanx local` and `phalanx members`.
 
-use std::io::{BufRead, BufReader};
+use std::io::{self, BufRead, BufReader, Read};
 use std::net::TcpListener;
+use std::os::fd::OwnedFd;
+use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Stdio};
 
@@ -283,15 +285,29 @@ fn local_nodes_exit_with_parent_process() {
 }
 
 #[test]
-fn commands_exit_when_stdout_is_closed() {
+fn commands_exit_when_stdout_pipe_closes() {
+    assert_commands_exit_with_reader(io::pipe);
+}
+
+/// Linux reports a closed socket as a hangup without an error, just as macOS does a closed pipe.
+#[test]
+fn commands_exit_when_stdout_socket_closes() {
+    assert_commands_exit_with_reader(UnixStream::pair);
+}
+
+fn assert_commands_exit_with_reader<R: Read, W: Into<OwnedFd>>(open: fn() -> io::Result<(R, W)>) {
     let ports = free_ports(16);
     let base = *ports.start();
     let base_port = base.to_string();
     let first_line = |args: &[&str]| {
-        let mut command = phalanx(&[]);
-        command.args(args).stdout(Stdio::piped());
-        let mut child = command.stderr(Stdio::null()).spawn().unwrap();
-        let mut reader = BufReader::new(child.stdout.take().unwrap());
+        let (reader, writer) = open().unwrap();
+        let child = phalanx(&[])
+            .args(args)
+            .stdout(writer.into())
+            .stderr(Stdio::null())
+            .spawn()
+            .unwrap();
+        let mut reader = BufReader::new(reader);
         let mut line = String::new();
         reader.read_line(&mut line).unwrap();
         (child, reader, line)
