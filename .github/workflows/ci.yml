@@ -31,7 +31,7 @@ jobs:
           - { steps: extended, rust: stable }
           - { steps: install bench cross msrv, rust: stable }
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v6
         with:
           persist-credentials: false
       - run: rustup toolchain install ${{ matrix.rust }} --profile default && rustup default ${{ matrix.rust }}
@@ -53,7 +53,7 @@ jobs:
       # Lets aws-lc-sys build on Windows without NASM installed.
       AWS_LC_SYS_PREBUILT_NASM: "1"
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v6
         with:
           persist-credentials: false
       - run: rustup toolchain install stable --profile minimal && rustup default stable
@@ -71,7 +71,7 @@ jobs:
       matrix:
         step: [advisories, attack, libfuzzer, limbo, long]
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v6
         with:
           persist-credentials: false
       - run: rustup toolchain install stable --profile minimal && rustup default stable
@@ -82,7 +82,7 @@ jobs:
       - if: matrix.step != 'long'
         run: .ci/run ${{ matrix.step }}
       - if: failure() && matrix.step == 'libfuzzer'
-        uses: actions/upload-artifact@v4
+        uses: actions/upload-artifact@v6
         with:
           name: failing-inputs
           path: fuzz/artifacts
