@@ -2,11 +2,11 @@
 """Compares Phalanx with Debian's Serf, then updates results.json, the chart, the book and the README.
 
     cargo build --profile dist --package phalanx-cli
-    sudo benches/serf/compare.py target/dist/phalanx
+    sudo benches/serf/compare.py target/dist/phalanx target/serf.deb
 
 Measures the dist build, which is the one that the book deploys. Requires root, two cores, cgroup CPU limits and the
-serf, nftables and iproute2 packages, and takes about 16 minutes. The machine should be otherwise idle. See
-docs/explanation/measured-results.md for the method.
+nftables and iproute2 packages, and takes about 16 minutes. The machine should be otherwise idle. See
+docs/explanation/measured-results.md for the method and for where to get Serf's package.
 
 Samples are saved after every round, so a run that fails or is interrupted can be continued with --resume.
 """
@@ -38,12 +38,13 @@ ROUNDS = 3
 def main():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("binary", type=Path, help="dist build of phalanx")
+    parser.add_argument("package", type=Path, help="Debian's serf package, which is unpacked rather than installed")
     parser.add_argument("--commit", help="commit that the binary was built from (default: the current checkout)")
     parser.add_argument("--short", action="store_true", help="run one round with ten nodes, and only print the tables")
     parser.add_argument("--resume", type=Path, metavar="FILE", help="samples saved by an unfinished run of this binary")
     args = parser.parse_args()
-    if not all(map(shutil.which, [Serf.binary, "nft", "ip"])):
-        raise BenchmarkError("serf, nft or ip is missing; run `apt install serf nftables iproute2`")
+    if not all(map(shutil.which, ["dpkg-deb", "nft", "ip"])):
+        raise BenchmarkError("dpkg-deb, nft or ip is missing; install the dpkg, nftables and iproute2 packages")
     binary = args.binary.resolve()
     if not shutil.which(binary):
         raise BenchmarkError(f"{binary} is not an executable; see --help for how to build it")
@@ -55,16 +56,19 @@ def main():
     isolate()
 
     nodes, rounds = (10, 1) if args.short else (NODES, ROUNDS)
+    versions = read_versions(binary, args.package)
     if args.resume:
         results = json.loads(args.resume.read_text())
         if results["nodes"] != nodes:
             raise BenchmarkError(f"{args.resume} was measured with {results['nodes']} nodes, but this run uses {nodes}")
+        if results["versions"] != versions:
+            raise BenchmarkError(f"{args.resume} was measured with {results['versions']}, but this run uses {versions}")
     else:
         progress = {"rounds": 0, "seconds": 0, "idle_seconds": 0, "samples": {}}
-        results = describe_setup(binary, args.commit) | {"nodes": nodes} | progress
+        results = describe_setup(versions, args.commit) | {"nodes": nodes} | progress
     # The directory is left behind after a failure, because it holds the logs and the samples so far.
     directory = Path(tempfile.mkdtemp(prefix="phalanx-serf-"))
-    measure(binary, rounds, results, directory)
+    measure(binary, args.package, rounds, results, directory)
     if args.short:
         print(report.book_tables(results))
     else:
@@ -73,19 +77,21 @@ def main():
     shutil.rmtree(directory)
 
 
-def describe_setup(binary, commit):
+def read_versions(binary, package):
     # `serf version` reports an older version than the one that Debian packages.
-    package = run("dpkg-query", "--show", "--showformat=${Version} ${Built-Using}", "serf")
-    memberlist = re.search(r"memberlist \(= (.+?)\)", package)
+    fields = run("dpkg-deb", "--show", "--showformat=${Package} ${Version} ${Built-Using}", package)
+    serf = re.match(r"serf (\S+) .*memberlist \(= (.+?)\)", fields)
+    if not serf:
+        raise BenchmarkError(f"{package} must be Debian's serf package, with memberlist in its Built-Using field")
+    return {"Phalanx": run(binary, "--version").split()[1], "Serf": serf[1], "memberlist": serf[2]}
+
+
+def describe_setup(versions, commit):
     model = re.search(r"model name\s*: (.+)", Path("/proc/cpuinfo").read_text())
     return {
         "date": time.strftime("%F"),
         "commit": commit or run("git", "-C", report.ROOT, "describe", "--always", "--dirty", "--abbrev=8"),
-        "versions": {
-            "Phalanx": run(binary, "--version").split()[1],
-            "Serf": package.split()[0],
-            "memberlist": memberlist[1] if memberlist else "unknown",
-        },
+        "versions": versions,
         "machine": {
             "cpu": model[1] if model else platform.machine(),
             "cores": len(os.sched_getaffinity(0)),
@@ -95,10 +101,10 @@ def describe_setup(binary, commit):
     }
 
 
-def measure(binary, rounds, results, directory):
+def measure(binary, package, rounds, results, directory):
     """Adds the starved starts and rounds that `results` still lacks."""
     nodes, samples = results["nodes"], results["samples"]
-    programs = [Phalanx(binary, nodes, directory / "certs"), Serf()]
+    programs = [Phalanx(binary, nodes, directory / "certs"), Serf(package, directory / "package")]
     if not samples:
         with stage("starved starts", results, directory):
             clusters = [

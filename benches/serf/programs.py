@@ -51,10 +51,10 @@ class Serf:
     # Serf logs these lines as its view changes. Its event handlers and RPC streams would add a coalescing delay.
     log_line = re.compile(r"serf: EventMember(Join|Failed|Update): (\d+)")
     changes = {"Join": Change.JOINED, "Failed": Change.DIED, "Update": Change.UPDATED}
-    # The results name the Debian package's version, so another build on the PATH must not be picked up.
-    binary = "/usr/bin/serf"
 
-    def __init__(self):
+    def __init__(self, package, directory):
+        run("dpkg-deb", "--extract", package, directory)
+        self.binary = directory / "usr/bin/serf"
         self.key = run(self.binary, "keygen")
 
     def start_command(self, member, address, contact):
