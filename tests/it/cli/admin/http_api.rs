@@ -297,11 +297,11 @@ fn admin_server_rejects_bad_token_host_and_origin() {
     };
     wait_until("the node is ready", TIMEOUT, || {
         let ready = status("GET", "/ready", "");
-        (ready == "204").then_some(()).ok_or(ready)
+        (ready == "200").then_some(()).ok_or(ready)
     });
     for (method, path, headers, expected) in [
-        ("GET", "/startup", "", "204"),
-        ("GET", "/health", "Host: rebound.example\r\n", "204"),
+        ("GET", "/startup", "", "200"),
+        ("GET", "/health", "Host: rebound.example\r\n", "200"),
         ("GET", "/members", "", "401"),
         ("GET", "/metrics", "", "401"),
         ("GET", "/openapi.json", "", "401"),

@@ -103,7 +103,7 @@ fn scraper_certificate_grants_only_metrics() {
         ("/metrics", "200", "401"),
         ("/members", "401", "401"),
         ("/config", "401", "401"),
-        ("/ready", "204", "204"),
+        ("/ready", "200", "200"),
     ] {
         assert_eq!(
             wanting.status(path, Client::WithCertificate),
@@ -170,7 +170,7 @@ fn revoked_scraper_loses_its_open_connection() {
     fs::write(directory.join("revoked"), key.to_string()).unwrap();
     wait_for_status("000");
     // curl would print the same if the broker had crashed.
-    assert_eq!(server.status("/ready", Client::Anonymous), "204");
+    assert_eq!(server.status("/ready", Client::Anonymous), "200");
 }
 
 /// The node has no list to share, so the port follows the file by the same rule.
@@ -299,7 +299,7 @@ fn metrics_port_serves_only_metrics_and_probes() {
         for path in ["/startup", "/health", "/ready"] {
             wait_until(path, TIMEOUT, || {
                 let status = status(port, "GET", path)?;
-                (status == "204").then_some(()).ok_or(status)
+                (status == "200").then_some(()).ok_or(status)
             });
         }
         for path in ["/", "/config", "/members", "/openapi.json"] {

@@ -87,7 +87,7 @@ fn flooded_broker() -> (BrokerFixture, BrokerProcess) {
     let broker = fixture.start_with_args(0, &variables, &["--log-format", "json"]);
     wait_until("the node is ready", TIMEOUT, || {
         let (head, _) = request_with(fixture.admin_port(0), "GET", "/ready", "")?;
-        head.contains("204").then_some(()).ok_or(head)
+        head.contains(" 200 ").then_some(()).ok_or(head)
     });
     let bearer = "Authorization: Bearer 8d6bff1b2c0e4a7f93\r\n";
     let get = |path: &str| {

@@ -231,13 +231,13 @@ fn unresolvable_contact_point_does_not_block_readiness() {
     };
     wait_until("the node is ready", TIMEOUT, || {
         match status("/ready").as_str() {
-            "204" => Ok(()),
+            "200" => Ok(()),
             other => Err(other.to_owned()),
         }
     });
     assert_eq!(
         (status("/startup"), status("/health")),
-        ("204".into(), "204".into())
+        ("200".into(), "200".into())
     );
     broker.process.wait_for_stderr("nobody.invalid:26502");
     let (head, _) = request(fixture.admin_port(0), "POST", "/members").unwrap();
