@@ -13,7 +13,7 @@ use super::error::ApiError;
 use crate::context::AdminState;
 use crate::responses::{
     ConnectionView, MemberView, PeerCheckView, PeerConnectivityView, ProbeStatsView, QuorumView,
-    RefusalView, SuspicionView, TopologyView, UntrustedMemberView,
+    RefusalView, SuspicionView, TopologyView,
 };
 use phalanx_gossip::member::MemberId;
 use phalanx_node::AdminHandle;
@@ -101,18 +101,6 @@ pub(super) async fn refusals(State(context): State<Arc<AdminState>>) -> Json<Vec
     let has_tls = admin.has_tls();
     let view = |refusal| RefusalView::new(refusal, has_tls);
     Json(refusals.into_iter().map(view).collect())
-}
-
-pub(super) async fn untrusted(
-    State(context): State<Arc<AdminState>>,
-) -> Json<Vec<UntrustedMemberView>> {
-    let untrusted = AdminHandle::new(&context.node).untrusted();
-    Json(
-        untrusted
-            .into_iter()
-            .map(UntrustedMemberView::from)
-            .collect(),
-    )
 }
 
 pub(super) async fn check_connectivity(
