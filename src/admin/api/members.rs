@@ -25,11 +25,6 @@ pub(super) async fn list(State(context): State<Arc<AdminState>>) -> Json<Vec<Mem
     if let Some(own) = members.first_mut() {
         own.cluster = Some(admin.cluster().into());
         own.quorum = quorum(&admin);
-        for mismatch in admin.voter_mismatches() {
-            let voters = mismatch.voters.iter().map(ToString::to_string).collect();
-            own.voter_mismatches
-                .insert(mismatch.member.to_string(), voters);
-        }
     }
     Json(members)
 }

@@ -76,7 +76,7 @@ fn reload(fixture: &BrokerFixture, id: usize, chain: &Path, pem: &str) {
 }
 
 #[test]
-fn doctor_and_log_report_different_voters() {
+fn doctor_leaves_different_voters_to_status() {
     let fixture = BrokerFixture::new(2);
     let start = |(id, voters): (usize, &str)| {
         let mut variables = fixture.variables(id, &BrokerSecurity::Plain, &[0, 1]);
@@ -88,16 +88,15 @@ fn doctor_and_log_report_different_voters() {
     brokers[0]
         .process
         .wait_for_stderr("has a different voter list");
-    let admin = fixture.admin_url(0);
-    let output = phalanx(&[]).args(["doctor", "--admin", &admin]).output();
-    let output = output.unwrap();
-    let report = String::from_utf8_lossy(&output.stdout);
-    let finding = "member 1 uses a different voter list (0, 1, 2)";
+    let (code, report, _) = fixture.run_admin(0, &["status"]);
     assert!(
-        report.contains(finding),
-        "expected {finding:?} in: {report}"
+        report.contains("voter list differs on member 1"),
+        "{report}"
     );
-    assert_eq!(output.status.code(), Some(1));
+    assert_eq!(code, Some(1));
+    let (_, report, _) = fixture.run_admin(0, &["doctor"]);
+    assert!(report.contains("verifies"), "{report}");
+    assert!(!report.contains("voter"), "{report}");
 }
 
 #[test]
