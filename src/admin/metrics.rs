@@ -4,23 +4,13 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use super::context::{AdminState, RejectionCounts};
 use crate::auth::DenyReason;
-use phalanx_node::metrics::{MetricDefinition, counter, counter_vec, gauge, gauge_vec};
+use phalanx_node::metrics::{MetricDefinition, counter, counter_vec, gauge};
 
 /// The number of log lines this process has dropped, as counted by the log writer.
 pub static LOG_LINES_LOST: AtomicU64 = AtomicU64::new(0);
 
 /// The management port's metrics, in output order.
 const METRICS: &[MetricDefinition<AdminState>] = &[
-    gauge_vec(
-        "phalanx_cluster_size",
-        &[],
-        "Expected number of brokers (clusterSize). Brokers only.",
-        |context, emit| {
-            if let Some(size) = context.config.settings().cluster_size() {
-                emit(&[], f64::from(size));
-            }
-        },
-    ),
     counter(
         "phalanx_log_lines_lost_total",
         "Log lines dropped because the output was full, closed or blocked.",

@@ -76,7 +76,7 @@ pub(super) async fn topology(State(context): State<Arc<AdminState>>) -> Json<Top
         cluster: admin.cluster().into(),
         tls: admin.has_tls(),
         quorum: quorum(&admin),
-        cluster_size: context.config.settings().cluster_size(),
+        cluster_size: admin.cluster_size(),
         links: links.collect(),
         suspicions: suspicions.map(SuspicionView::from).collect(),
         members: MemberView::all(&members),

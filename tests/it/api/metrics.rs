@@ -40,6 +40,7 @@ async fn prometheus_registry_collects_several_nodes(fixture: NodeFixture) {
         "shop_orders_total 1",
         "phalanx_ready{member=\"1\"} 1",
         "phalanx_ready{member=\"2\"} 1",
+        "phalanx_cluster_size{member=\"1\"} 1",
         "phalanx_members{member=\"1\",state=\"alive\"} 1",
         "phalanx_messaging_call_seconds_bucket{member=\"2\",le=\"+Inf\"} 0",
     ] {
