@@ -78,7 +78,8 @@ fn placeholder_remedy_suggests_variable_only_in_file() {
     let name = "ZEEBE_BROKER_CLUSTER_CLUSTERNAME";
     let yaml = "zeebe.broker.cluster.clusterName: ${A}";
     let error = load_values(Role::Broker, yaml, &[]).unwrap_err();
-    assert!(error.ends_with(&format!("pass it in {name}")), "{error}");
+    let remedy = format!("remove the key from the file and set {name}");
+    assert!(error.ends_with(&remedy), "{error}");
     let error = load_values(Role::Broker, "", &[(name, "${A}")]).unwrap_err();
     assert!(error.ends_with("use a literal value"), "{error}");
 }
