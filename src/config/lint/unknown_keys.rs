@@ -48,6 +48,18 @@ const OWN_SECTIONS: [&str; 4] = [
 ];
 /// Zeebe's settings for TLS and authentication between its gateway and its clients.
 const CLIENT_SECURITY_SECTIONS: [&str; 2] = ["zeebegatewaysecurity", "zeebebrokergatewaysecurity"];
+/// Sections where "security" refers to user logins and permissions rather than TLS.
+const LOGIN_SECTIONS: [&str; 9] = [
+    "camundasecurityauthentication",
+    "camundasecurityauthorizations",
+    "camundasecuritycsrf",
+    "camundasecurityhttpheaders",
+    "camundasecurityidvalidationpattern",
+    "camundasecurityinitialization",
+    "camundasecuritymultitenancy",
+    "camundasecuritysaas",
+    "springsecurityoauth2",
+];
 /// Zeebe's client-facing listeners. Their `host` and `port` must not be mistaken for misplaced
 /// Phalanx settings.
 const CLIENT_NETWORK_SECTIONS: [&str; 2] = ["zeebegatewaynetwork", "zeebebrokergatewaynetwork"];
@@ -232,6 +244,9 @@ impl UnknownName {
     /// TLS, could import the TLS switch or resembles the switch. Another program's section in the
     /// same file doesn't count.
     fn may_enable_tls(&self, intended: Option<&SettingKey>) -> bool {
+        if self.is_in(&LOGIN_SECTIONS) {
+            return mentions_tls(&self.name.to_ascii_lowercase().replace("security", "_"));
+        }
         let is_ours = intended.is_some_and(|key| key.spec.group == Group::Security);
         self.is_in(&SPRING_SOURCES)
             || intended.is_some_and(SettingKey::is_tls_switch)
