@@ -23,7 +23,8 @@ use zeroize::Zeroizing;
 use super::{ClientError, ClientErrorKind, WRONG_PORT_HELP};
 use crate::term::error::ErrorReport;
 use crate::term::output::one_line;
-use phalanx_config::source::read_text;
+use phalanx_node::JoinTokenSource;
+use phalanx_protocol::crypto::JoinToken;
 use phalanx_trust::read_certificates;
 
 const TOKEN_VAR: &str = "PHALANX_ADMIN_TOKEN";
@@ -121,21 +122,23 @@ async fn http_handshake(
 /// Returns the `Authorization` header for the configured token, if any, and the name of the
 /// variable it came from.
 pub(super) fn token() -> Result<Option<(&'static str, HeaderValue)>, ClientErrorKind> {
-    let (variable, text) = match (env::var(TOKEN_VAR), env::var_os(TOKEN_FILE_VAR)) {
-        (Ok(token), _) => (TOKEN_VAR, token),
+    let (variable, token) = match (env::var(TOKEN_VAR), env::var_os(TOKEN_FILE_VAR)) {
+        // An unusable value is sent as an empty token, since the node may not need one.
+        (Ok(text), _) => (TOKEN_VAR, JoinToken::new(&Zeroizing::new(text)).ok()),
         (Err(_), Some(file)) => {
-            let failed = |error| {
-                ClientErrorKind::InvalidRequest(
-                    format!("{TOKEN_FILE_VAR}: {}: {error}", file.display()).into(),
-                )
-            };
-            (TOKEN_FILE_VAR, read_text(file.as_ref()).map_err(failed)?)
+            let token = JoinTokenSource::File(file.into()).read().map_err(|error| {
+                ClientErrorKind::InvalidRequest(ErrorReport::new(
+                    format!("{TOKEN_FILE_VAR}: {}", one_line(&error)),
+                    "point it at a readable file that contains the node's management token",
+                ))
+            })?;
+            (TOKEN_FILE_VAR, Some(token))
         }
         (Err(_), None) => return Ok(None),
     };
-    let text = Zeroizing::new(text);
-    let token = text.trim().lines().next().unwrap_or_default().trim_end();
-    let mut header = HeaderValue::from_str(&format!("Bearer {token}")).map_err(|_| {
+    let secret = token.iter().flat_map(JoinToken::expose).next();
+    let value = [b"Bearer ", secret.unwrap_or_default()].concat();
+    let mut header = HeaderValue::from_bytes(&value).map_err(|_| {
         ClientErrorKind::InvalidRequest(
             format!("the token in {variable} contains characters not allowed in an HTTP header")
                 .into(),

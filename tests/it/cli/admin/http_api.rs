@@ -572,3 +572,25 @@ pub(crate) fn certificate(directory: &Path, name: &str) -> (PathBuf, PathBuf, Pa
 fn text(path: &Path) -> String {
     path.display().to_string()
 }
+
+#[test]
+fn commands_skip_comments_in_tokens() {
+    let fixture = BrokerFixture::new(1);
+    let mut variables = fixture.variables(0, &BrokerSecurity::Plain, &[]);
+    variables.push(("MANAGEMENT_SERVER_TOKEN", TOKEN.to_owned()));
+    let _broker = fixture.start_with_env(0, &variables);
+    wait_until("the node answers", TIMEOUT, || {
+        request(fixture.admin_port(0), "GET", "/startup")
+    });
+    let text = format!("# Generated file\r\n\r\n  {TOKEN}\r\nthe previous token\r\n");
+    let file = fixture.directory().join("token");
+    std::fs::write(&file, format!("\u{feff}{text}")).unwrap();
+    for variable in [
+        ("PHALANX_ADMIN_TOKEN_FILE", file.display().to_string()),
+        ("PHALANX_ADMIN_TOKEN", text),
+    ] {
+        let admin = ("PHALANX_ADMIN", fixture.admin_url(0));
+        let (code, _, err) = run(phalanx(&[variable, admin]).arg("members"));
+        assert_eq!(code, Some(0), "{err}");
+    }
+}
