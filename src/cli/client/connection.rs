@@ -1,7 +1,9 @@
 //! Connects to a management port and loads the token for it.
 
 use std::env;
+use std::error::Error;
 use std::io;
+use std::iter::successors;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
@@ -14,7 +16,7 @@ use hyper::http::uri::Scheme;
 use hyper_util::rt::TokioIo;
 use rustls::pki_types::ServerName;
 use rustls::version::TLS13;
-use rustls::{CertificateError, ClientConfig, RootCertStore};
+use rustls::{AlertDescription, CertificateError, ClientConfig, RootCertStore};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpStream, lookup_host};
 use tokio_rustls::TlsConnector;
@@ -105,10 +107,31 @@ fn tls_help(error: &io::Error) -> String {
             "check the clocks on this machine and on the certificate's issuer".to_owned()
         }
         CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. } => {
-            "use a host name from the port's certificate in --admin".to_owned()
+            "use a host name from the port's certificate in --admin, or reissue the certificate \
+             with this host in its subjectAltName"
+                .to_owned()
         }
-        _ => format!("point {CA_VAR} at the CA that signed the port's certificate"),
+        // The signature errors occur if a different CA has the issuer's name.
+        CertificateError::UnknownIssuer
+        | CertificateError::BadSignature
+        | CertificateError::UnsupportedSignatureAlgorithmForPublicKeyContext { .. } => {
+            format!("point {CA_VAR} at the CA that signed the port's certificate")
+        }
+        _ => {
+            "reissue management.server.ssl.certificate, for example with `phalanx certs node`. It \
+              must be X.509 version 3, have CA:FALSE and a subjectAltName, and allow serverAuth"
+                .to_owned()
+        }
     }
+}
+
+/// Returns whether a request failed for lack of a client certificate. In TLS 1.3, the client only
+/// finds out after its side of the handshake is complete.
+pub(super) fn needs_client_certificate(error: &hyper::Error) -> bool {
+    let alert = rustls::Error::AlertReceived(AlertDescription::CertificateRequired);
+    successors(error.source(), |&cause| cause.source())
+        .filter_map(|cause| cause.downcast_ref::<io::Error>()?.get_ref())
+        .any(|cause| cause.downcast_ref() == Some(&alert))
 }
 
 async fn http_handshake(

@@ -3,7 +3,7 @@
 use std::fs;
 use std::time::{Duration, SystemTime};
 
-use phalanx_test_support::TestCa;
+use phalanx_test_support::{TestCa, repository};
 use rcgen::CertificateParams;
 
 use crate::cli::fixture::{BrokerFixture, BrokerProcess, BrokerSecurity, TIMEOUT, phalanx, run};
@@ -41,6 +41,30 @@ fn status_explains_host_name_mismatch() {
 }
 
 #[test]
+fn status_suggests_reissuing_unsuitable_certificates() {
+    for name in ["ca", "v1"] {
+        let port = HttpsPort::new(100 * HOUR);
+        let source = repository().join("tests/certs/corpus/shared").join(name);
+        for (extension, file) in [("pem", "ca"), ("pem", "chain"), ("key", "key")] {
+            fs::copy(source.with_extension(extension), port.path(file)).unwrap();
+        }
+        let _broker = port.start(&BrokerSecurity::Plain);
+        port.wait_for_status("localhost", "help: reissue management.server.ssl");
+    }
+}
+
+#[test]
+fn status_explains_required_client_certificate() {
+    let mut port = HttpsPort::new(100 * HOUR);
+    port.variables = vec![
+        ("MANAGEMENT_SERVER_SSL_TRUSTCERTIFICATE", port.path("ca")),
+        ("MANAGEMENT_SERVER_SSL_CLIENTAUTH", "need".to_owned()),
+    ];
+    let _broker = port.start(&BrokerSecurity::Plain);
+    port.wait_for_status("localhost", "requires a client certificate");
+}
+
+#[test]
 #[ignore = "waits for a certificate to expire"]
 fn expiry_is_announced_and_then_explained() {
     let port = HttpsPort::new(100 * HOUR);
@@ -60,6 +84,7 @@ fn expiry_is_announced_and_then_explained() {
 struct HttpsPort {
     fixture: BrokerFixture,
     ca: TestCa,
+    variables: Vec<(&'static str, String)>,
 }
 
 impl HttpsPort {
@@ -67,6 +92,7 @@ impl HttpsPort {
         let port = Self {
             fixture: BrokerFixture::new(1),
             ca: TestCa::new("management"),
+            variables: Vec::new(),
         };
         fs::write(port.path("ca"), port.ca.pem()).unwrap();
         port.issue(remaining);
@@ -96,6 +122,7 @@ impl HttpsPort {
                 self.path("key"),
             ),
         ]);
+        variables.extend_from_slice(&self.variables);
         self.fixture.start_with_env(0, &variables)
     }
 
