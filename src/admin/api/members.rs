@@ -71,6 +71,11 @@ pub(super) async fn topology(State(context): State<Arc<AdminState>>) -> Json<Top
         connections: connections.remove(member.id()).unwrap_or_default(),
     });
     let suspicions = admin.suspicions().into_iter();
+    let metadata_versions = members.iter().filter_map(|member| {
+        let metadata = node.metadata(member.id())?;
+        let is_listed = member.state().is_live() && !metadata.entries.is_empty();
+        is_listed.then(|| (member.id().to_string(), metadata.version))
+    });
     Json(TopologyView {
         observer: node.local().id().to_string(),
         cluster: admin.cluster().into(),
@@ -79,6 +84,7 @@ pub(super) async fn topology(State(context): State<Arc<AdminState>>) -> Json<Top
         cluster_size: admin.cluster_size(),
         links: links.collect(),
         suspicions: suspicions.map(SuspicionView::from).collect(),
+        metadata_versions: metadata_versions.collect(),
         members: MemberView::all(&members),
     })
 }

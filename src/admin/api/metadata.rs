@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use axum::Json;
 use axum::body::Bytes;
-use axum::extract::rejection::{BytesRejection, PathRejection};
-use axum::extract::{Path, State};
+use axum::extract::rejection::{BytesRejection, PathRejection, QueryRejection};
+use axum::extract::{Path, Query, State};
 use axum::http::StatusCode;
 use serde::Deserialize;
 
@@ -22,11 +22,24 @@ pub(super) struct KeyPathParams {
 
 type KeyPathResult = Result<Path<KeyPathParams>, PathRejection>;
 
-pub(super) async fn list(State(context): State<Arc<AdminState>>) -> Json<Vec<MetadataView>> {
+#[derive(Deserialize)]
+pub(super) struct ListParams {
+    member: Option<String>,
+}
+
+pub(super) async fn list(
+    State(context): State<Arc<AdminState>>,
+    params: Result<Query<ListParams>, QueryRejection>,
+) -> Result<Json<Vec<MetadataView>>, ApiError> {
+    let Query(params) = params.map_err(|error| ApiError::new(error.status(), error.to_string()))?;
     let members = context.node.members();
-    let live = members.iter().filter(|member| member.state().is_live());
-    let view = |id| MetadataView::new(id, context.node.metadata(id).as_ref());
-    Json(live.map(|member| view(member.id())).collect())
+    let views = members
+        .iter()
+        .filter(|member| member.state().is_live())
+        .map(|member| member.id())
+        .filter(|id| params.member.as_ref().is_none_or(|it| it == id.as_str()))
+        .map(|id| MetadataView::new(id, context.node.metadata(id).as_ref()));
+    Ok(Json(views.collect()))
 }
 
 pub(super) async fn set(

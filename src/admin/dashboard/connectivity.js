@@ -1,4 +1,4 @@
-// Draws how members see each other, as a graph and as a matrix.
+// Draws a matrix of how members see each other.
 
 const MANY = 16;
 
@@ -27,7 +27,6 @@ function drawPairs(view) {
   const members = [...topology.members].sort((a, b) => byName(a.id, b.id));
   const known = members.map(({ id, state, self }) => ({ id, state, self }));
   const value = [known, topology.suspicions, peerChecks];
-  draw("graph", value, () => graph(members, pairStates(view)));
   byId("matrix").classList.toggle("many", members.length > MANY);
   draw("matrix", value, () => matrix(members, pairStates(view)));
 }
@@ -56,51 +55,4 @@ function matrix(members, pairState) {
   const rows = members.map((from) =>
     el("tr", {}, el("th", { scope: "row", title: from.id }, short(from.id, 18)), ...members.map((to) => cell(from, to))));
   return el("table", {}, el("thead", {}, head), el("tbody", {}, ...rows));
-}
-
-function graph(members, pairState) {
-  const many = members.length > MANY;
-  const [radius, dot] = [130, many ? 6 : 11];
-  const positions = new Map(members.map((member, index) => {
-    const angle = (2 * Math.PI * index) / members.length - Math.PI / 2;
-    return [member, { x: radius * Math.cos(angle), y: radius * Math.sin(angle), angle }];
-  }));
-  const edges = members.flatMap((from) => members.filter((to) => to !== from).map((to) => [from, to, pairState(from, to)]));
-  // Draw problems last so that they appear on top.
-  const order = ["saw-leave", "verifies", "sees", "hears", "holds-dead", "refuses", "suspects"];
-  const shown = edges.filter(([, , found]) => found && found[0] !== "saw-leave").sort((a, b) => order.indexOf(a[2][0]) - order.indexOf(b[2][0]));
-  const lines = shown.map(([from, to, [kind, , words]]) => edge(positions.get(from), positions.get(to), kind, words, dot));
-  const dots = members.map((member) => node(member, positions.get(member), dot, many));
-  const trouble = edges.filter(([, , found]) => found && !["sees", "verifies", "saw-leave"].includes(found[0])).map(([, , found]) => found[2]);
-  const label = trouble.length ? `${trouble.join("; ")}.` : `${members.find(({ self }) => self)?.id} sees all ${members.length} members.`;
-  const arrow = svg("marker", { id: "arrow", viewBox: "0 0 8 8", refX: 7, refY: 4, markerWidth: 7, markerHeight: 7, orient: "auto", markerUnits: "userSpaceOnUse" }, svg("path", { d: "M0 0 8 4 0 8z" }));
-  const heights = [...positions.values()].map(({ y }) => y);
-  const [top, bottom] = [Math.min(...heights) - (many ? 75 : 40), Math.max(...heights) + (many ? 75 : 40)];
-  return svg("svg", { viewBox: `-230 ${top} 460 ${bottom - top}`, role: "img", "aria-label": label, class: many ? "many" : null }, svg("defs", {}, arrow), ...lines, ...dots);
-}
-
-// Connects two dots. Suspicion arrows are curved so that mutual suspicions don't overlap.
-function edge(from, to, kind, words, dot) {
-  const [dx, dy] = [to.x - from.x, to.y - from.y];
-  const length = Math.hypot(dx, dy) || 1;
-  const [ux, uy] = [dx / length, dy / length];
-  const [x1, y1, x2, y2] = [from.x + ux * dot, from.y + uy * dot, to.x - ux * (dot + 3), to.y - uy * (dot + 3)];
-  const bend = kind === "suspects" ? 18 : 0;
-  const [cx, cy] = [(x1 + x2) / 2 - uy * bend, (y1 + y2) / 2 + ux * bend];
-  const d = `M${x1.toFixed(1)} ${y1.toFixed(1)}Q${cx.toFixed(1)} ${cy.toFixed(1)} ${x2.toFixed(1)} ${y2.toFixed(1)}`;
-  return svg("path", { class: kind, d, "marker-end": kind === "suspects" ? "url(#arrow)" : null }, svg("title", {}, words));
-}
-
-function node({ id, state, self }, { x, y, angle }, dot, many) {
-  const onLeft = Math.cos(angle) < -0.01;
-  const isUpright = !many && Math.abs(Math.cos(angle)) < 0.3;
-  const turn = many ? (angle * 180) / Math.PI + (onLeft ? 180 : 0) : 0;
-  const away = dot + (isUpright ? 14 : 7);
-  const [tx, ty] = [x + away * Math.cos(angle), y + away * Math.sin(angle)];
-  const anchor = isUpright ? "middle" : onLeft ? "end" : "start";
-  const label = svg("text", { x: tx, y: ty, "text-anchor": anchor, "dominant-baseline": "central", transform: many ? `rotate(${turn} ${tx} ${ty})` : null }, short(id, many ? 10 : 14));
-  return svg("g", {},
-    svg("circle", { cx: x, cy: y, r: dot, class: self ? `${state} self` : state }, svg("title", {}, `${id}: ${state}`)),
-    svg("text", { x, y, class: "sign", "dominant-baseline": "central" }, SIGN[state] ?? ""),
-    label);
 }

@@ -19,6 +19,7 @@ const SCRIPT: &str = concat!(
     include_str!("format.js"),
     include_str!("summary.js"),
     include_str!("connectivity.js"),
+    include_str!("metadata.js"),
     include_str!("panels.js"),
     include_str!("page.js"),
 );

@@ -1,6 +1,7 @@
 // Entry point: polls the node, follows its event stream and redraws the page.
 
 const POLL = 2_000;
+const POLL_AFTER_EVENT = 500;
 const CERTIFICATES = 60_000;
 const DOCTOR = 35_000;
 
@@ -16,7 +17,6 @@ function drawAll() {
   if (!view.topology) return;
   byId("panels").hidden = false;
   for (const part of [drawSummary, drawMembers, drawPairs, drawCheckResult, drawRefusals, drawCertificates]) part(view);
-  drawTimeline(events);
   const { name, origin, formed } = view.topology.cluster;
   setText("cluster", origin ? `${name}, formed ${formed.replace("T", " ")} (origin id ${origin})` : `${name}, not formed yet (no other members seen)`);
 }
@@ -48,13 +48,17 @@ async function poll() {
     lastResponse = Date.now();
     drawAll();
     drawLink(null);
+    // Not awaited, so that a large download never delays news of a failure.
+    refreshMetadata(topology);
   } catch (error) {
     if (error.needsToken) return lock();
     drawLink(error.name === "TimeoutError" ? "timed out" : error.message);
   } finally {
     isPolling = false;
+    // Redrawing for each event would be too slow in a busy cluster.
+    drawTimeline(events);
   }
-  schedulePoll(needsPoll ? 100 : POLL);
+  schedulePoll(needsPoll ? POLL_AFTER_EVENT : POLL);
 }
 
 function schedulePoll(delay) {
@@ -71,10 +75,9 @@ function handleMessage({ event, data }) {
     const text = data.count ? `missed ${plural(data.count, "event")}` : "the node restarted";
     events = [{ id: `lagged-${Date.now()}`, at: new Date().toISOString(), kind: "Lagged", text }, ...events];
   }
-  if (view.topology) drawTimeline(events);
-  // An in-flight poll resets the timer when it finishes, so tell it to schedule the next poll soon.
-  needsPoll ||= isPolling;
-  schedulePoll(100);
+  // Only the first event sets the timer, or a steady stream of them would postpone the poll indefinitely.
+  if (!needsPoll) schedulePoll(POLL_AFTER_EVENT);
+  needsPoll = true;
   return data.id ?? null;
 }
 

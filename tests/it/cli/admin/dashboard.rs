@@ -61,6 +61,15 @@ fn browser_dashboard_shows_joins_refusals_and_deaths() {
     // The page only shows broker 0's view, but the check needs all brokers to know each other.
     wait_for_view(&brokers.iter().collect::<Vec<_>>(), &alive(0..3));
     assert_connectivity_check(&page);
+    for (id, zone) in ["eu-west-1a", "eu-west-1b", "eu-west-1c"]
+        .iter()
+        .enumerate()
+    {
+        set_metadata(&fixture, id, "api", &format!("https://10.0.{id}.7:8443"));
+        set_metadata(&fixture, id, "release", "2.4.1");
+        set_metadata(&fixture, id, "zone", zone);
+        page.wait_for(&format!("#metadata [data-member='{id}']"), zone);
+    }
 
     assert_refusal_is_shown(&page, &fixture);
     assert_death_is_shown(&page, &mut brokers);
@@ -70,6 +79,86 @@ fn browser_dashboard_shows_joins_refusals_and_deaths() {
     assert_accessible(&page);
     assert_no_external_requests(&page, &fixture);
     assert_disconnect_is_shown(&page, brokers);
+}
+
+#[ignore = "slow; run by `.ci/run book`"]
+#[test]
+fn browser_dashboard_follows_metadata() {
+    let Some(page) = BrowserPage::open() else {
+        return;
+    };
+    let fixture = BrokerFixture::new(2);
+    let mut brokers = fixture.start_cluster(&[BrokerSecurity::Plain, BrokerSecurity::Plain]);
+    visit(&page, &fixture);
+    page.wait_for("#metadata", "phalanx metadata set KEY VALUE");
+    let markup = "<img src=x onerror=alert(1)>";
+    set_metadata(&fixture, 1, markup, markup);
+    page.wait_for("#metadata dt", markup);
+    page.wait_for("#metadata dd", markup);
+
+    // A restarted member reaches the same version while the page isn't polling.
+    page.run("Object.defineProperty(document, 'hidden', { value: true, configurable: true })");
+    drop(brokers.pop());
+    brokers.push(fixture.start(1, &BrokerSecurity::Plain));
+    wait_for_view(&[&brokers[1]], &alive(0..2));
+    set_metadata(&fixture, 1, "binary", "\u{1}\u{2}");
+    wait_until("the value is replicated", TIMEOUT, || {
+        let text = brokers[0].get("/metadata")?.to_string();
+        text.contains("AQI=").then_some(()).ok_or(text)
+    });
+    page.run("delete document.hidden; document.dispatchEvent(new Event('visibilitychange'))");
+    page.wait_for("#metadata", "AQI= (2 bytes in Base64)");
+
+    assert_full_metadata_fits(&page);
+    assert_only_changes_are_fetched(&page, &fixture);
+    assert_constant_changes_are_shown(&page);
+}
+
+/// Fills member 0's metadata to both of its limits, 256 keys and 64 KiB.
+fn assert_full_metadata_fits(page: &BrowserPage) {
+    page.emulate("light", Viewport::PHONE);
+    page.run(
+        "for (let key = 100; key < 356; key++) fetch(`metadata/${key}`, { method: 'PUT', body: 'x'.repeat(253) })",
+    );
+    page.wait_for("#metadata summary", "256 keys");
+    page.run("document.querySelector('#metadata details').open = true");
+    page.wait_for("#metadata dd:last-child", "xx…");
+    let overflow = page.run("return metadata.scrollWidth - metadata.clientWidth");
+    assert_eq!(overflow, 0);
+}
+
+fn assert_only_changes_are_fetched(page: &BrowserPage, fixture: &BrokerFixture) {
+    let sizes = |path: &str| -> Vec<usize> {
+        let script = format!(
+            "return performance.getEntriesByType('resource').filter(({{ name }}) => name.includes('{path}')).map((it) => it.decodedBodySize)"
+        );
+        serde_json::from_value(page.run(&script)).unwrap()
+    };
+    page.run("performance.clearResourceTimings()");
+    set_metadata(fixture, 1, "zone", "east");
+    page.wait_for("#metadata", "east");
+    let polls = sizes("/topology").len();
+    wait_until("the page has polled twice more", TIMEOUT, || {
+        let count = sizes("/topology").len() - polls;
+        (count >= 2).then_some(()).ok_or_else(|| count.to_string())
+    });
+    let fetched = sizes("/metadata?");
+    assert!(matches!(fetched[..], [1..1_000]), "{fetched:?}");
+}
+
+/// Each change is an event, and a steady stream of events must not keep the page from polling.
+fn assert_constant_changes_are_shown(page: &BrowserPage) {
+    page.run(
+        "const put = (count) => fetch('metadata/100', { method: 'PUT', body: count > 20 ? `late ${count}` : count })
+            .then(() => setTimeout(put, 40, count + 1));
+        put(0)",
+    );
+    page.wait_for("#metadata dd", "late");
+}
+
+fn set_metadata(fixture: &BrokerFixture, id: usize, key: &str, value: &str) {
+    let (code, _, err) = fixture.run_admin(id, &["metadata", "set", key, value]);
+    assert_eq!(code, Some(0), "{err}");
 }
 
 pub(crate) fn visit(page: &BrowserPage, fixture: &BrokerFixture) {
@@ -125,6 +214,7 @@ fn assert_death_is_shown(page: &BrowserPage, brokers: &mut [BrokerProcess]) {
         is_seen.then_some(()).ok_or_else(|| format!("{cells:?}"))
     });
     page.wait_for("#attention", "Member 2 missed a probe");
+    page.wait_for("#members tr[data-member='2']", "suspected by ");
     brokers[2].signal("KILL");
     brokers[2].wait();
     wait_for_view(&[&brokers[0]], &all_but(0..3, 2, "dead"));
@@ -150,11 +240,10 @@ fn assert_death_is_shown(page: &BrowserPage, brokers: &mut [BrokerProcess]) {
     wait_for_cells(page, "verifies", &["1 reaches and trusts 0"]);
     let title = page.run("return document.title");
     assert_eq!(title, "(!) 2 of 3 alive – Phalanx");
-    let label = page.run("return document.querySelector('#graph svg').getAttribute('aria-label')");
-    assert!(
-        label.as_str().unwrap().contains("0 sees 2 as dead"),
-        "{label}"
-    );
+    wait_until("member 2's metadata is gone", TIMEOUT, || {
+        let text = page.text("#metadata");
+        (!text.contains("Member 2")).then_some(()).ok_or(text)
+    });
 }
 
 fn assert_accessible(page: &BrowserPage) {
@@ -176,9 +265,12 @@ fn assert_accessible(page: &BrowserPage) {
 
     page.run("document.activeElement.blur(); scrollTo(0, 0)");
     let mut focused = Vec::new();
-    for _ in 0..6 {
+    for _ in 0..8 {
         page.press(TAB);
-        focused.push(page.focused());
+        // The two metadata summaries have no standard role to compare.
+        if page.text("#metadata summary:focus").is_empty() {
+            focused.push(page.focused());
+        }
         let outline = page.run("return getComputedStyle(document.activeElement).outlineStyle");
         assert_eq!(outline, "solid", "the focus should be visible: {focused:?}");
     }

@@ -1,0 +1,63 @@
+// The metadata panel. A cluster can hold megabytes of metadata, so a member's is only fetched when its version changes.
+
+// Members with more keys than this start out collapsed.
+const EXPANDED_KEYS_MAX = 16;
+const VALUE_PREVIEW = /^.{0,200}/su;
+
+// Each member's element, with the generation and version that it shows. Versions start over in every generation.
+const metadataCards = new Map();
+let isFetchingMetadata = false;
+
+// Fetches one member at a time, so that a slow node gets fewer requests. The next poll catches up on anything missed.
+async function refreshMetadata({ members, metadata_versions }) {
+  if (isFetchingMetadata) return;
+  isFetchingMetadata = true;
+  const versions = new Map(Object.entries(metadata_versions));
+  const ids = [...versions.keys()].sort(byName);
+  drawMetadata(ids);
+  try {
+    for (const id of ids) {
+      const card = metadataCards.get(id);
+      const { generation } = members.find((member) => member.id === id);
+      if (card.generation === generation && card.version === versions.get(id)) continue;
+      const [metadata] = await getJson(`metadata?member=${encodeURIComponent(id)}`);
+      // The member may have gone since the poll.
+      if (!metadata) continue;
+      fillMetadataCard(card, metadata);
+      Object.assign(card, { generation, version: metadata.version });
+    }
+    setText("metadata-error", "");
+  } catch (error) {
+    setText("metadata-error", `Failed to update the metadata (${error.message}); retrying.`);
+  }
+  isFetchingMetadata = false;
+}
+
+function drawMetadata(ids) {
+  for (const id of metadataCards.keys()) {
+    if (!ids.includes(id)) metadataCards.delete(id);
+  }
+  for (const id of ids.filter((id) => !metadataCards.has(id))) {
+    const summary = el("summary", {}, el("b", {}, `Member ${id}`), " ", el("small", {}, "loading …"));
+    metadataCards.set(id, { element: el("details", { "data-member": id }, summary, el("dl")) });
+  }
+  draw("metadata", ids, () => ids.length
+    ? ids.map((id) => metadataCards.get(id).element)
+    : el("p", { class: "none" }, ...sentence("no metadata yet. To set a key, run `phalanx metadata set KEY VALUE --admin URL` or call `Node::set_metadata`")));
+}
+
+function fillMetadataCard(card, { version, values, binary }) {
+  const entries = [
+    ...Object.entries(values).map(([key, text]) => [key, preview(text)]),
+    ...Object.entries(binary).map(([key, base64]) => [key, preview(base64), el("small", {}, ` (${plural(atob(base64).length, "byte")} in Base64)`)]),
+  ].sort(([a], [b]) => byName(a, b));
+  const { element } = card;
+  if (card.version === undefined) element.open = entries.length <= EXPANDED_KEYS_MAX;
+  element.querySelector("summary small").textContent = `${plural(entries.length, "key")}, version ${version}`;
+  element.querySelector("dl").replaceChildren(...entries.flatMap(([key, ...value]) => [el("dt", {}, key), el("dd", {}, ...value)]));
+}
+
+function preview(text) {
+  const [start] = text.match(VALUE_PREVIEW);
+  return start === text ? text : el("span", { title: "Run phalanx metadata --format json to see the whole value" }, `${start}…`);
+}
