@@ -13,3 +13,4 @@ mod rolling_migration;
 mod secrets;
 mod system_roots;
 mod truncated_files;
+mod unreadable_files;
