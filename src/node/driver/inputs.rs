@@ -42,8 +42,6 @@ enum Source {
 
 /// Anything that can wake the driver.
 pub(super) enum Input {
-    /// A task that the node can't do without has panicked.
-    BackgroundPanicked,
     Command(DriverCommand),
     /// A datagram of this length is in the receive buffer.
     Datagram(usize),
@@ -109,7 +107,7 @@ impl Inputs {
         poll_fn(|cx| {
             while let Poll::Ready(Some(result)) = background.poll_join_next(cx) {
                 if result.is_err_and(|error| error.is_panic()) {
-                    return Poll::Ready(Input::BackgroundPanicked);
+                    return Poll::Ready(Input::Internal(InternalCommand::StopAfterPanic));
                 }
             }
             for _ in 0..SOURCES.len() {

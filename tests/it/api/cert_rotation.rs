@@ -1,23 +1,14 @@
 //! Tests CA rotations that stall, or that run on a slow host.
 
 use std::fs;
-use std::io;
-use std::net::{IpAddr, SocketAddr};
-use std::pin::Pin;
-use std::sync::Arc;
 use std::time::Duration;
 
 use phalanx::testing::wait_converged;
 use phalanx::{HandlerError, Node, Request};
-use phalanx_common::Timestamp;
 use phalanx_node::AdminHandle;
-use phalanx_node::runtime::traits::{
-    AsyncTcpListener, AsyncUdpSocket, BoxedTcpStream, NodeRuntime,
-};
 use phalanx_trust::ClientAuth;
-use rustls::crypto::SecureRandom;
-use tokio::time::sleep;
 
+use super::faulty_runtime::{Fault, FaultyRuntime};
 use super::revocation::key_hash;
 use crate::support::{NodeFixture, node_tests, until, with_timeout};
 
@@ -87,7 +78,8 @@ async fn last_node_can_end_overlap_late(mut fixture: NodeFixture) {
 async fn slow_host_drops_old_ca_promptly(mut fixture: NodeFixture) {
     let one = fixture.start("1", None).await;
     fixture.issue("2");
-    let runtime = Arc::new(SlowWorkers(fixture.runtime("2")));
+    let runtime = FaultyRuntime::new(fixture.runtime("2"));
+    runtime.inject(Fault::SlowWork(Duration::from_secs(1)));
     let two = fixture.builder("2").runtime(runtime);
     let two = two.contact_point(one.addr()).start().await.unwrap();
     wait_converged(&[&one, &two]).await;
@@ -99,63 +91,4 @@ async fn slow_host_drops_old_ca_promptly(mut fixture: NodeFixture) {
     };
     assert!(trusts_old_ca());
     until(|| !trusts_old_ca()).await;
-}
-
-/// A runtime that delays all blocking work by a second.
-#[derive(Debug)]
-struct SlowWorkers(Arc<dyn NodeRuntime>);
-
-type IoFuture<'a, T> = Pin<Box<dyn Future<Output = io::Result<T>> + Send + 'a>>;
-
-impl NodeRuntime for SlowWorkers {
-    fn spawn_blocking(&self, work: Box<dyn FnOnce() + Send>) {
-        tokio::spawn(async {
-            sleep(Duration::from_secs(1)).await;
-            work();
-        });
-    }
-
-    fn wall_clock(&self) -> Timestamp {
-        self.0.wall_clock()
-    }
-
-    fn random_bytes(&self) -> io::Result<[u8; 32]> {
-        self.0.random_bytes()
-    }
-
-    fn tls_random(&self) -> Option<&'static dyn SecureRandom> {
-        self.0.tls_random()
-    }
-
-    fn resolve<'a>(&'a self, host: &'a str, port: u16) -> IoFuture<'a, Vec<SocketAddr>> {
-        self.0.resolve(host, port)
-    }
-
-    fn host_name(&self) -> Option<String> {
-        self.0.host_name()
-    }
-
-    fn interface_ips(&self) -> Vec<IpAddr> {
-        self.0.interface_ips()
-    }
-
-    fn is_local_ip(&self, ip: IpAddr) -> io::Result<bool> {
-        self.0.is_local_ip(ip)
-    }
-
-    fn source_ip(&self, target: IpAddr) -> Option<IpAddr> {
-        self.0.source_ip(target)
-    }
-
-    fn listen(&self, addr: SocketAddr) -> io::Result<Box<dyn AsyncTcpListener>> {
-        self.0.listen(addr)
-    }
-
-    fn connect(&self, addr: SocketAddr, source: IpAddr) -> IoFuture<'_, BoxedTcpStream> {
-        self.0.connect(addr, source)
-    }
-
-    fn bind(&self, addr: SocketAddr) -> io::Result<Box<dyn AsyncUdpSocket>> {
-        self.0.bind(addr)
-    }
 }

@@ -1,5 +1,6 @@
 //! Tests the library's public API using in-process nodes.
 
+mod background_tasks;
 mod cert_rotation;
 mod chaos_tutorial;
 mod cluster;
@@ -8,6 +9,7 @@ mod credentials;
 mod custom_event_loop;
 mod embedded;
 mod events;
+mod faulty_runtime;
 mod live_view;
 #[cfg(unix)]
 mod membership_only;
