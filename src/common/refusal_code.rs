@@ -48,13 +48,14 @@ macro_rules! codes {
                 match self { $( Self::$name => codes!(@ $kind), )+ }
             }
 
-            /// Returns the code whose remedy applies: `cause` if it is permanent, and `self`
-            /// otherwise.
+            /// Returns the code whose remedy applies: `cause` if it is permanent or shows that a
+            /// dial-back got through, and `self` otherwise.
             #[doc(hidden)]
             #[must_use]
             pub const fn root_cause(self, cause: Option<Self>) -> Self {
                 match cause {
                     Some(cause) if cause.is_permanent() => cause,
+                    Some(Self::NotPending) => Self::NotPending,
                     _ => self,
                 }
             }

@@ -83,14 +83,14 @@ const fn row(code: RefusalCode) -> (&'static str, &'static str, Option<&'static 
         ),
         RefusalCode::DialBackFailed => (
             "the contact point cannot reach the joining node's advertised address",
-            "correct the joining node's advertisedHost. If a service mesh blocks the dial-back, \
-             set security.dialBack to off everywhere",
+            "open the cluster port in the joining node's firewall, or correct its advertisedHost. \
+             If a service mesh blocks the dial-back, set security.dialBack to off everywhere",
             CONFIG,
         ),
         RefusalCode::DialBackTimeout => (
             "the contact point timed out connecting back to the joining node",
-            "check whether either host is overloaded. If not, test the joining node's address from \
-             the contact point with `nc -vz HOST PORT`",
+            "check whether either host is overloaded. If not, test the joining node's address and \
+             firewall from the contact point with `nc -vz HOST PORT`",
             None,
         ),
         RefusalCode::ConnectionNotBound => (
@@ -111,9 +111,9 @@ const fn row(code: RefusalCode) -> (&'static str, &'static str, Option<&'static 
         ),
         RefusalCode::UnknownIssuer => (
             "one node doesn't trust the other's certificate",
-            "with `phalanx certs dev`, run it once and copy one pair of files to every node. If you \
-             just replaced the CA, update every node's files. Otherwise, add the CA to \
-             certificateChainPath on both nodes, or enable systemRoots if it is a system CA",
+            "add the CA to certificateChainPath on both nodes, or enable systemRoots if it is a \
+             system CA. If you just replaced the CA, update every node's files. With `phalanx \
+             certs dev`, run it once and copy one pair of files to every node",
             CHAIN,
         ),
         RefusalCode::BadSignature => (
@@ -201,7 +201,8 @@ const fn row(code: RefusalCode) -> (&'static str, &'static str, Option<&'static 
         ),
         RefusalCode::NotPending => (
             "the join is no longer pending",
-            "wait for the automatic retry",
+            "wait for the automatic retry, since the join was probably just slow. If every \
+             attempt fails, check whether the joining node advertises another node's address",
             None,
         ),
         RefusalCode::WrongMember => (
