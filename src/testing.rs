@@ -40,10 +40,10 @@ use std::borrow::Borrow;
 use std::sync::LazyLock;
 use std::time::Duration;
 
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 use crate::options::SwimConfig;
-use crate::{MemberId, MemberState, Node, NodeBuilder};
+use crate::{LiveMember, MemberState, Node, NodeBuilder};
 use phalanx_node::wall_clock;
 use phalanx_trust::DevCertificates;
 
@@ -54,6 +54,7 @@ static CERTIFICATES: LazyLock<DevCertificates> = LazyLock::new(|| {
 
 /// How long to wait for views to converge. A healthy cluster never comes close to this.
 const CONVERGE_TIMEOUT: Duration = Duration::from_secs(30);
+const POLL_INTERVAL: Duration = Duration::from_millis(1);
 
 /// Starts a cluster of `count` nodes on loopback, with TLS enabled, and waits until they all see
 /// each other.
@@ -94,35 +95,39 @@ pub fn node(id: impl ToString) -> NodeBuilder {
         .credentials(credentials.expect("the member id must be valid in a certificate"))
 }
 
-/// Waits until every node in `nodes` sees all the others as alive.
+/// Waits until each node's [live view](Node::live) contains exactly `nodes`, with none of them
+/// suspect.
+///
+/// Pass every node that should be live, leaving out any that have stopped or are draining.
 ///
 /// # Panics
 ///
-/// Panics if a node stops, or if it takes more than 30 s to see another member. The timeout message
-/// names both members.
+/// Panics if one of `nodes` stops, or if the views still differ after 30 s.
 pub async fn wait_converged(nodes: &[impl Borrow<Node>]) {
     let nodes: Vec<&Node> = nodes.iter().map(Borrow::borrow).collect();
-    let ids: Vec<MemberId> = nodes.iter().map(|node| node.id().clone()).collect();
-    for (node, id) in nodes.iter().zip(&ids) {
-        let mut events = node.events();
-        for other in &ids {
-            let is_alive = || {
-                let member = node.member(other);
-                member.is_some_and(|member| member.state() == MemberState::Alive)
-            };
-            let known = async {
-                while !is_alive() {
-                    let event = events.next().await;
-                    assert!(event.is_some(), "member {id} stopped unexpectedly");
-                }
-            };
-            let known = timeout(CONVERGE_TIMEOUT, known).await;
-            assert!(
-                known.is_ok(),
-                "timed out waiting for member {id} to see member {other} alive"
-            );
+    let deadline = Instant::now() + CONVERGE_TIMEOUT;
+    while let Some(node) = nodes.iter().find(|node| !sees_exactly(node, &nodes)) {
+        let id = node.id();
+        assert!(
+            Instant::now() < deadline,
+            "timed out waiting for member {id} to see exactly {nodes:?}; it sees {:?}",
+            node.live()
+        );
+        if let Ok(reason) = timeout(POLL_INTERVAL, node.stopped()).await {
+            panic!("member {id} stopped unexpectedly: {reason}");
         }
     }
+}
+
+fn sees_exactly(node: &Node, nodes: &[&Node]) -> bool {
+    let live = node.live();
+    let sees = |other: &&Node| {
+        // A restarted member's predecessor has the same id, but an older generation.
+        let generation = live.get(other.id()).map(LiveMember::generation);
+        let state = node.member(other.id()).map(|member| member.state());
+        generation == Some(other.local().record().generation) && state == Some(MemberState::Alive)
+    };
+    live.len() == nodes.len() && nodes.iter().all(sees)
 }
 
 /// These tests use the real clock, since providing real sockets is the point of this module.
@@ -134,7 +139,7 @@ mod tests {
     use tokio::sync::oneshot;
 
     use super::*;
-    use crate::{Event, EventStream, HandlerError, Request, StreamItem};
+    use crate::{Event, EventStream, HandlerError, MemberId, Request, StreamItem};
     use phalanx_node::AdminHandle;
 
     #[tokio::test]
@@ -172,6 +177,22 @@ mod tests {
         wait_converged(&nodes).await;
         assert_eq!(nodes[1].members().len(), 3);
         assert_eq!(others[0].members().len(), 2);
+    }
+
+    #[tokio::test]
+    async fn convergence_covers_joins_restarts_and_crashes() {
+        let mut nodes = cluster(2).await;
+        for zone in ["first", "restarted"] {
+            let joiner = node(3).contact_point(nodes[0].addr());
+            nodes.push(joiner.metadata("zone", zone).start().await.unwrap());
+            wait_converged(&nodes).await;
+            for node in &nodes {
+                assert_eq!(node.live().with("zone", zone).len(), 1);
+            }
+            nodes.pop().unwrap().abort().await;
+        }
+        wait_converged(&nodes).await;
+        assert!(nodes.iter().all(|node| node.live().get("3").is_none()));
     }
 
     #[tokio::test]
