@@ -93,7 +93,7 @@ impl BenchFixture {
             let mut builder = Node::builder()
                 .member_id(&id)
                 .bind("127.0.0.1:0")
-                .configure(|config| config.messaging = messaging);
+                .configure(|config| config.messaging = messaging.clone());
             if mode != TransportMode::Plain {
                 let IssuedCert { chain, key } = self.issue(NODE_NAME)?;
                 builder = builder.credentials(Credentials::pem(chain, key));

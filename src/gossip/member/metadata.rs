@@ -15,7 +15,7 @@ pub const METADATA_KEY_LEN_MAX: usize = 128;
 pub const METADATA_LEN_MAX: usize = 64 * 1024;
 
 /// Error returned when metadata can't be updated.
-#[derive(Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[derive(Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum MetadataError {
     /// A key is empty or longer than 128 bytes.

@@ -90,7 +90,7 @@ impl MessageLayer {
         work: WorkTracker,
         dial: impl Fn(MemberId) + Send + Sync + 'static,
     ) -> Arc<Self> {
-        let registry = HandlerRegistry::new(options, clock.clone(), work.handlers.clone());
+        let registry = HandlerRegistry::new(options.clone(), clock.clone(), work.handlers.clone());
         Arc::new(Self {
             options,
             pool: Pool::new(local.clone(), certificate, clock.clone(), Arc::new(dial)),

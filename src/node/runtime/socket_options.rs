@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use socket2::Socket;
 
 /// Options applied to all of a node's sockets.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct SocketOptions {
     /// The send buffer size (`SO_SNDBUF`) in bytes, or `None` for the system default.

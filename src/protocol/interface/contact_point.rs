@@ -10,6 +10,7 @@ use std::str::FromStr;
 /// addresses must be enclosed in brackets, as in `[2001:db8::1]:26502`. Host names are resolved
 /// again on every attempt to join.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[non_exhaustive]
 pub struct ContactPoint {
     /// A DNS name or an IP address, without brackets.
     pub host: String,

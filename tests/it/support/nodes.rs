@@ -264,7 +264,7 @@ impl NodeFixture {
 
     /// Starts members 1 and 2, and waits for them to converge.
     pub(crate) async fn pair_with(&self, options: MessagingConfig) -> (Node, Node) {
-        let one = self.start_with("1", None, options).await;
+        let one = self.start_with("1", None, options.clone()).await;
         let two = self.start_with("2", Some(&one), options).await;
         wait_converged(&[&one, &two]).await;
         (one, two)

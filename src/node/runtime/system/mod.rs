@@ -21,7 +21,7 @@ use udp::SystemUdpSocket;
 const DISCARD_PORT: u16 = 9;
 
 /// The default runtime, backed by the operating system.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct SystemRuntime {
     /// The options applied to every socket.
     pub sockets: SocketOptions,

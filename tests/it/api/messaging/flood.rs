@@ -40,7 +40,7 @@ async fn handshake_flood_disturbs_no_connection_or_probe(fixture: NodeFixture) {
     let mut options = MessagingConfig::default();
     options.heartbeat_interval = Duration::from_millis(500);
     options.heartbeat_timeout = Duration::from_secs(20);
-    let one = fixture.start_with("1", None, options).await;
+    let one = fixture.start_with("1", None, options.clone()).await;
     let two = fixture.start_with("2", Some(&one), options).await;
     wait_converged(&[&one, &two]).await;
     let _echo = one.messenger().handle("echo", echo);

@@ -29,7 +29,7 @@ const NOT_SENT: MessageError = MessageError::timed_out(DeliveryStatus::NotSent);
 
 async fn last_stream_slot_is_usable(fixture: NodeFixture) {
     let options = MessagingConfig::default();
-    let mut pair = ConnectedNodes::start(&fixture, options).await;
+    let mut pair = ConnectedNodes::start(&fixture, options.clone()).await;
     let mut kept = Vec::new();
     for _ in 1..options.streams_max.get() {
         kept.push(pair.stream().await);

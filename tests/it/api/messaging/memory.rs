@@ -31,7 +31,7 @@ async fn full_connection_buffers_at_most_100_mib(fixture: NodeFixture) {
     let mut options = MessagingConfig::default();
     options.handlers_max = NonZeroUsize::MIN;
     options.request_timeout = Duration::MAX;
-    let mut pair = ConnectedNodes::start(&fixture, options).await;
+    let mut pair = ConnectedNodes::start(&fixture, options.clone()).await;
     let (client, server) = (
         pair.client.messenger().clone(),
         pair.server.messenger().clone(),
