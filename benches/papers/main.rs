@@ -1,11 +1,10 @@
-//! Repeats published experiments with our state machine. Run them with
+//! Measures our state machine in the simulator. Run the experiments with
 //! `cargo bench --bench papers -- WHAT`.
 //!
 //! | WHAT | measures |
 //! |---|---|
 //! | `cost [MEMBERS…] [--tls]` | traffic, connections and memory per node, by default for 10, 64, 100 and 1,000 members |
 //! | `scale [MEMBERS] [--tls] [--uncut]` | time and memory for about a thousand members to join and then recover from a partition (with `--uncut`, they lose a process and a rack instead) |
-//! | `swim` | load, detection time, dissemination time and false positives, as in the SWIM paper |
 //! | `verdicts [ROW…] [--seeds N] [--from SEED] [--short]` | how quickly and accurately members are declared dead, checked against limits |
 //!
 //! Runs are spread across all CPUs unless `PAPERS_JOBS` sets a different number of threads. Seeds
@@ -14,8 +13,6 @@
 mod detection_time;
 mod parallel;
 mod scale;
-mod swim;
-mod swim_table;
 
 use std::process::ExitCode;
 
@@ -34,9 +31,8 @@ fn main() -> ExitCode {
     match args.first().map(String::as_str) {
         Some("cost") => scale::print_costs(&sizes, has("--tls")),
         Some("scale") => scale::run(size, has("--tls"), has("--uncut")),
-        Some("swim") => swim_table::run(),
         Some("verdicts") => return run_verdicts(&args[1..]),
-        _ => println!("choose one: cost, scale, swim or verdicts"),
+        _ => println!("choose one: cost, scale or verdicts"),
     }
     ExitCode::SUCCESS
 }

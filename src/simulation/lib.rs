@@ -95,10 +95,6 @@
 //! The state machine itself contains no deliberate bugs. If an invariant can only be violated from
 //! inside it, write a hook that falsifies what the checker has observed.
 
-// The tests include experiments from `benches/papers`, which refer to this crate by name.
-#[cfg(test)]
-extern crate self as phalanx_simulation;
-
 mod engine;
 mod model;
 pub mod report;

@@ -1,6 +1,5 @@
 //! Provides the CA, certificates and cipher suite shared by both sides of a comparison.
 
-use std::num::NonZeroU32;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -85,8 +84,6 @@ impl BenchFixture {
         let mut messaging = MessagingConfig::default();
         // Longer than any benchmark runs.
         messaging.idle_timeout = Duration::from_secs(3_600);
-        // The slow-streams benchmark opens more streams than the default allows.
-        messaging.streams_max = NonZeroU32::new(32).expect("the limit should be nonzero");
         let mut nodes: Vec<Node> = Vec::new();
         for number in 1..=count {
             let id = number.to_string();

@@ -16,13 +16,11 @@
 //! * `request-N` sends N-byte requests, one or 64 at a time. The baseline is bare TLS, or tonic on
 //!   one connection in the `grpc` lines.
 //! * `mixed` compares the 99th-percentile request latency with and without a concurrent stream.
-//! * `slow-streams` compares the median request latency with and without 32 slowly read streams.
 
 mod bulk;
 mod grpc;
 mod mixed;
 mod requests;
-mod slow_streams;
 
 use peers::fixture::BenchFixture;
 use peers::{BenchArgs, BoxError};
@@ -35,7 +33,6 @@ async fn main() -> Result<(), BoxError> {
     ratios.extend(bulk::measure(&args, &fixture).await?);
     ratios.extend(requests::measure(&args, &fixture).await?);
     ratios.extend(mixed::measure(&args, &fixture).await?);
-    ratios.extend(slow_streams::measure(&args, &fixture).await?);
     println!("\nours divided by the peer's, {} rounds:", args.rounds());
     for ratio in &ratios {
         println!("{ratio}");

@@ -2,4 +2,5 @@
 
 mod membership;
 mod membership_tls;
+mod swim_experiments;
 mod swim_paper;

@@ -1,11 +1,8 @@
 //! Checks that our state machine reproduces the results in the SWIM paper.
-//!
-//! These are shortened versions of `cargo bench --bench papers -- swim`.
-
-#[path = "../../../../benches/papers/swim.rs"]
-mod swim;
 
 use std::time::Duration;
+
+use super::swim_experiments as swim;
 
 const MILLISECOND: Duration = Duration::from_millis(1);
 

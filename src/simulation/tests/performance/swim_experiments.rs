@@ -7,12 +7,12 @@
 use std::num::NonZeroUsize;
 use std::time::Duration;
 
-use phalanx_gossip::member::MemberState;
-use phalanx_gossip::swim::SwimConfig;
-use phalanx_simulation::{
+use crate::{
     FaultEffect, FaultRule, IpProtocol, LossModel, Network, NetworkOptions, NodeId, ObservedChange,
     plain_options,
 };
+use phalanx_gossip::member::MemberState;
+use phalanx_gossip::swim::SwimConfig;
 
 /// The protocol period, called T in the paper.
 pub(crate) const PERIOD: Duration = Duration::from_secs(2);
