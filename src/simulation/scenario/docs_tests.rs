@@ -4,8 +4,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use super::{LoadedScenario, Scenario};
-
-const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../..");
+use phalanx_test_support::{files_below, repository};
 
 /// After changing the types, run `UPDATE_DOCS=1 cargo test docs` to regenerate the schema.
 #[test]
@@ -44,18 +43,5 @@ fn shipped_scenarios_round_trip_through_yaml() {
 }
 
 pub(crate) fn scenarios() -> Vec<PathBuf> {
-    let mut files = Vec::new();
-    let mut todo = vec![Path::new(ROOT).join("simulations")];
-    while let Some(directory) = todo.pop() {
-        for entry in fs::read_dir(directory).unwrap() {
-            let path = entry.unwrap().path();
-            match path.extension() {
-                None => todo.push(path),
-                Some(extension) if extension == "yaml" => files.push(path),
-                Some(_) => {}
-            }
-        }
-    }
-    files.sort();
-    files
+    files_below(&repository().join("simulations"), "yaml")
 }

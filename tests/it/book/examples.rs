@@ -4,7 +4,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use phalanx_test_support::{isolated_command, repository};
+use phalanx_test_support::{files_below, isolated_command, repository};
 use tempfile::TempDir;
 
 use super::page::pages;
@@ -19,10 +19,10 @@ const QUOTED_FILES: [&str; 4] = [
 ];
 
 fn example_files() -> impl Iterator<Item = PathBuf> {
-    fs::read_dir(repository().join("examples"))
-        .unwrap()
-        .map(|entry| entry.unwrap().path())
-        .filter(|path| path.extension().is_some_and(|extension| extension == "rs"))
+    let directory = repository().join("examples");
+    files_below(&directory, "rs")
+        .into_iter()
+        .filter(move |file| file.parent() == Some(&directory))
 }
 
 fn example_names() -> impl Iterator<Item = String> {

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Component, Path, PathBuf};
 
-use phalanx_test_support::repository;
+use phalanx_test_support::{files_below, repository};
 use regex_lite::Regex;
 
 use super::page::{MarkdownPage, pages};
@@ -148,14 +148,8 @@ fn tests_named_in_book_exist() {
 
 /// Concatenates all Rust source files under `directory`.
 fn sources(directory: &Path) -> String {
-    let paths = fs::read_dir(directory).unwrap();
-    paths
-        .map(|entry| match entry.unwrap().path() {
-            path if path.is_dir() => sources(&path),
-            path if path.extension().is_some_and(|it| it == "rs") => {
-                fs::read_to_string(path).unwrap()
-            }
-            _ => String::new(),
-        })
+    files_below(directory, "rs")
+        .iter()
+        .map(|file| fs::read_to_string(file).unwrap())
         .collect()
 }

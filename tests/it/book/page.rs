@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::PathBuf;
 
-use phalanx_test_support::repository;
+use phalanx_test_support::{files_below, repository};
 
 /// A page of the book, or the README.
 pub(super) struct MarkdownPage {
@@ -25,18 +25,7 @@ pub(super) struct CodeBlock<'a> {
 /// Returns the README and every page under `docs/`.
 pub(super) fn pages() -> Vec<MarkdownPage> {
     let mut files = vec![repository().join("README.md")];
-    let mut directories = vec![repository().join("docs")];
-    while let Some(directory) = directories.pop() {
-        for entry in fs::read_dir(directory).unwrap() {
-            let path = entry.unwrap().path();
-            match path.extension() {
-                _ if path.is_dir() => directories.push(path),
-                Some(extension) if extension == "md" => files.push(path),
-                _ => {}
-            }
-        }
-    }
-    files.sort();
+    files.extend(files_below(&repository().join("docs"), "md"));
     files.into_iter().map(MarkdownPage::read).collect()
 }
 

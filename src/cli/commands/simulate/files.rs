@@ -41,11 +41,7 @@ pub(super) fn load(
 /// Reports that a directory contains no scenarios, with a hint if it has `.yml` files.
 fn no_scenarios_message(path: &Path) -> String {
     let path_shown = path.display();
-    let mut files = fs::read_dir(path)
-        .into_iter()
-        .flatten()
-        .flatten()
-        .map(|entry| entry.path());
+    let mut files = visible_entries(path).into_iter().flatten();
     match files.find(|file| has_extension(file, "yml")) {
         Some(file) => format!(
             "no .yaml files in {path_shown}; rename {} to {}",
@@ -60,17 +56,26 @@ fn files_below(path: &Path) -> io::Result<Vec<PathBuf>> {
     if !fs::metadata(path)?.is_dir() {
         return Ok(vec![path.to_owned()]);
     }
-    let mut entries = fs::read_dir(path)?
-        .map(|entry| Ok(entry?.path()))
-        .collect::<io::Result<Vec<_>>>()?;
-    entries.sort();
     let mut files = Vec::new();
-    for entry in entries {
+    for entry in visible_entries(path)? {
         if entry.is_dir() || has_extension(&entry, "yaml") {
             files.extend(files_below(&entry)?);
         }
     }
     Ok(files)
+}
+
+/// Lists a directory without its hidden entries, such as Emacs's `.#a.yaml` or macOS's `._a.yaml`.
+fn visible_entries(directory: &Path) -> io::Result<Vec<PathBuf>> {
+    let mut entries = Vec::new();
+    for entry in fs::read_dir(directory)? {
+        let entry = entry?;
+        if !entry.file_name().as_encoded_bytes().starts_with(b".") {
+            entries.push(entry.path());
+        }
+    }
+    entries.sort();
+    Ok(entries)
 }
 
 fn has_extension(file: &Path, wanted: &str) -> bool {

@@ -4,10 +4,10 @@
 //! files or none. If openssl is installed, it's used to cross-check the results.
 
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Output;
 
-use phalanx_test_support::{isolated_command, require};
+use phalanx_test_support::{isolated_command, paths_below, require};
 use phalanx_trust::{CertificateInfo, certificates_from_pem};
 use rcgen::KeyPair;
 use serde_json::Value;
@@ -475,20 +475,11 @@ fn public_certificate_must_match_contact_point() {
 }
 
 /// Returns the path and contents of everything under `directory`.
-fn tree(directory: &Path) -> Vec<(String, Vec<u8>)> {
-    let mut found = Vec::new();
-    for entry in fs::read_dir(directory).unwrap() {
-        let path = entry.unwrap().path();
-        found.push((
-            path.display().to_string(),
-            fs::read(&path).unwrap_or_default(),
-        ));
-        if path.is_dir() {
-            found.extend(tree(&path));
-        }
-    }
-    found.sort();
-    found
+fn tree(directory: &Path) -> Vec<(PathBuf, Vec<u8>)> {
+    paths_below(directory)
+        .into_iter()
+        .map(|path| (path.clone(), fs::read(path).unwrap_or_default()))
+        .collect()
 }
 
 #[test]

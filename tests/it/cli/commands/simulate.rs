@@ -3,10 +3,10 @@
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use phalanx_simulation::scenario::LoadedScenario;
-use phalanx_test_support::{isolated_command, repository};
+use phalanx_test_support::{files_below, isolated_command, repository};
 use serde_json::Value;
 use tempfile::TempDir;
 
@@ -413,7 +413,7 @@ fn large_scenarios_run_one_seed_by_default() {
 #[test]
 fn shipped_scenarios_are_valid_and_uniquely_named() {
     let mut names = BTreeMap::new();
-    for file in scenarios() {
+    for file in files_below(&repository().join("simulations"), "yaml") {
         let loaded = LoadedScenario::load(&file).unwrap_or_else(|error| panic!("{error}"));
         let earlier = names.insert(loaded.scenario.name.clone(), file.clone());
         assert_eq!(earlier, None, "{}", file.display());
@@ -425,23 +425,20 @@ fn shipped_scenarios_are_valid_and_uniquely_named() {
     }
 }
 
-fn scenarios() -> Vec<PathBuf> {
-    let mut files = Vec::new();
-    collect(&repository().join("simulations"), &mut files);
-    files.sort();
-    files
-}
-
-fn collect(dir: &Path, files: &mut Vec<PathBuf>) {
-    for entry in fs::read_dir(dir).unwrap() {
-        let path = entry.unwrap().path();
-        if path.is_dir() {
-            collect(&path, files);
-        } else if path
-            .extension()
-            .is_some_and(|extension| extension == "yaml")
-        {
-            files.push(path);
-        }
+#[test]
+fn hidden_files_are_not_scenarios() {
+    let dir = TempDir::new().unwrap();
+    fs::write(dir.path().join("a.yaml"), "nodes: {count: 1}").unwrap();
+    for name in [
+        ".DS_Store",
+        ".a.yaml.swp",
+        ".#a.yaml",
+        "._a.yaml",
+        "a.yaml~",
+    ] {
+        fs::write(dir.path().join(name), b"\0\xff").unwrap();
     }
+    let run = simulate(dir.path(), &[".", "--check"]);
+    assert_eq!(run.stdout, "valid scenarios: 1\n", "{}", run.stderr);
+    assert_eq!(files_below(dir.path(), "yaml"), [dir.path().join("a.yaml")]);
 }

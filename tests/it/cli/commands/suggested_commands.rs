@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 
-use phalanx_test_support::repository;
+use phalanx_test_support::{files_below, repository};
 use regex_lite::Regex;
 
 use crate::cli::fixture::phalanx;
@@ -30,17 +30,12 @@ fn commands_suggested_in_messages_exist() {
 fn collect(directory: &Path, commands: &mut BTreeSet<String>) {
     let line_end = Regex::new(r"\\\n\s*").unwrap();
     let command = Regex::new("`(phalanx [^`]+)`").unwrap();
-    for entry in fs::read_dir(directory).unwrap() {
-        let path = entry.unwrap().path();
-        if path.is_dir() {
-            collect(&path, commands);
-        } else if path.extension().is_some_and(|ending| ending == "rs") {
-            let source = fs::read_to_string(&path).unwrap();
-            let is_code = |line: &&str| !line.trim_start().starts_with("//");
-            let code: Vec<&str> = source.lines().filter(is_code).collect();
-            let code = line_end.replace_all(&code.join("\n"), "").into_owned();
-            let found = command.captures_iter(&code);
-            commands.extend(found.map(|found| found[1].to_owned()));
-        }
+    for path in files_below(directory, "rs") {
+        let source = fs::read_to_string(&path).unwrap();
+        let is_code = |line: &&str| !line.trim_start().starts_with("//");
+        let code: Vec<&str> = source.lines().filter(is_code).collect();
+        let code = line_end.replace_all(&code.join("\n"), "").into_owned();
+        let found = command.captures_iter(&code);
+        commands.extend(found.map(|found| found[1].to_owned()));
     }
 }
