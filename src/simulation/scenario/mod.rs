@@ -35,6 +35,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 use std::{fmt, io};
 
+use serde::de::DeserializeOwned;
 use serde_json::{Value as Json, json};
 use serde_saphyr::{Error as YamlError, UserMessageFormatter};
 
@@ -404,9 +405,18 @@ impl LoadedScenario {
     }
 }
 
+/// Parses YAML, leaving values such as `off` and `007` as written, like a configuration file.
+fn from_yaml<T: DeserializeOwned>(text: &str) -> Result<T, YamlError> {
+    let options = serde_saphyr::options! {
+        strict_booleans: true,
+        leading_zero_numbers_as_strings: true,
+        underscored_numbers_as_strings: true,
+    };
+    serde_saphyr::from_str_with_options(text, options)
+}
+
 fn parse_scenario(text: &str, file: &Path) -> Result<Scenario, ScenarioError> {
-    serde_saphyr::from_str(text)
-        .map_err(|error| invalid(file, explain(&error, text, shape::SCENARIO)))
+    from_yaml(text).map_err(|error| invalid(file, explain(&error, text, shape::SCENARIO)))
 }
 
 /// Stands in for the file name in errors about a timeline that didn't come from a file.
@@ -416,7 +426,7 @@ const TIMELINE_NAME: &str = "faults";
 pub(crate) fn parse_timeline(text: &str) -> Result<Vec<TimelineEntry>, ScenarioError> {
     let lines: Vec<_> = text.lines().map(str::trim).collect();
     let text = lines.join("\n");
-    serde_saphyr::from_str(&text)
+    from_yaml(&text)
         .map(Option::unwrap_or_default)
         .map_err(|error| {
             invalid(
@@ -451,6 +461,12 @@ fn explain(error: &YamlError, text: &str, root: &str) -> spec::validate::Scenari
             ..
         } => match word.as_str() {
             "" => format!("missing key; expected one of {}", expected.join(", ")),
+            word if may_mean_for(word, expected) => {
+                format!(
+                    "unknown name {word}{} ({FOR_HINT})",
+                    suggest(word, expected)
+                )
+            }
             word => format!("unknown name {word}{}", suggest(word, expected)),
         },
         YamlError::Unexpected {
@@ -469,14 +485,27 @@ fn explain(error: &YamlError, text: &str, root: &str) -> spec::validate::Scenari
     (line, message)
 }
 
+const FOR_HINT: &str = "to end a fault, add `for` to its entry";
+
+/// Returns whether an unknown key could be an attempt to say how long a fault lasts.
+fn may_mean_for(word: &str, choices: &[&str]) -> bool {
+    let expects_fault = choices.contains(&"partition");
+    (expects_fault || matches!(word, "duration" | "heal")) && close_match(word, choices).is_none()
+}
+
 /// Returns `; did you mean x?` if there is a close match, and otherwise lists the choices.
 fn suggest(word: &str, choices: &[&str]) -> String {
-    let distance = |choice: &&&str| strsim::osa_distance(word, choice);
-    match choices.iter().min_by_key(distance) {
-        Some(near) if distance(&near) <= 1 + near.len() / 4 => format!("; did you mean {near}?"),
-        Some(_) => format!("; expected one of {}", choices.join(", ")),
-        None => String::new(),
+    match close_match(word, choices) {
+        Some(near) => format!("; did you mean {near}?"),
+        None if choices.is_empty() => String::new(),
+        None => format!("; expected one of {}", choices.join(", ")),
     }
+}
+
+fn close_match<'a>(word: &str, choices: &[&'a str]) -> Option<&'a str> {
+    let distance = |choice: &&str| strsim::osa_distance(word, choice);
+    let nearest = choices.iter().copied().min_by_key(distance);
+    nearest.filter(|near| distance(near) <= 1 + near.len() / 4)
 }
 
 /// The JSON Schema for scenario files, generated from the types by a test.

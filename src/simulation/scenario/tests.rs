@@ -353,6 +353,13 @@ const ERRORS: &[(&str, &str, &str)] = &[
         "restart: {nodes: n1, config: {zeebe.broker.network.security.reloadInterval: 1s}}",
         "8: zeebe.broker.network.security.reloadInterval is not simulated",
     ),
+    (
+        "partition: [n1..n2, rest]",
+        "cut: {a: n1, b: rest}",
+        "8: `rest` only works in a partition",
+    ),
+    ("views: truth", "running: [n1, rest]", "11: `rest` only"),
+    ("count: 4", "count: 4, contacts: rest", "6: `rest` only"),
     ("n1..n2, rest", "n1..n9, rest", "8: n1..n9 does not match"),
     (
         "split.end",
@@ -400,6 +407,19 @@ fn scenario_errors_name_line_and_remedy() {
         .unwrap_err()
         .to_string();
     assert!(nothing.contains("9: expect is empty; remove it or set only_invariants: true"));
+}
+
+#[test]
+fn misnamed_fault_duration_suggests_for() {
+    for entry in [
+        "crash: n1, duration: 5s",
+        "lasts: 5s, crash: n1",
+        "link: {loss: 5%, duration: 5s}",
+        "heal: all",
+    ] {
+        let error = parse_timeline(&format!("- {{at: 1s, {entry}}}")).unwrap_err();
+        assert!(error.to_string().contains("add `for`"), "{error}");
+    }
 }
 
 const SPLIT: &str = "at: 5s, partition: [n1..n2, rest], for: 20s";

@@ -95,6 +95,7 @@ fn parse(text: &str) -> Option<SelectorTerm> {
         "minority" => SelectorTerm::Minority,
         "rest" => SelectorTerm::Rest,
         _ => match text.split_once(':') {
+            Some(("not", "rest")) => return None,
             Some(("not", term)) => SelectorTerm::Not(Box::new(parse(term)?)),
             Some(("group", name)) => SelectorTerm::Group(name.to_owned()),
             Some(("zone", name)) => SelectorTerm::Zone(name.to_owned()),
@@ -144,6 +145,10 @@ impl NodeSelector {
                 .map(|node| SelectorTerm::Node(node_number(*node)))
                 .collect(),
         )
+    }
+
+    pub(crate) fn has_rest(&self) -> bool {
+        self.0.contains(&SelectorTerm::Rest)
     }
 
     /// Returns whether the selected nodes depend on the seed.
@@ -310,7 +315,7 @@ impl NodeTable {
         let mut groups = vec![Vec::new(); sets.len()];
         for is_rest in [false, true] {
             for (group, set) in groups.iter_mut().zip(sets) {
-                if set.0.contains(&SelectorTerm::Rest) == is_rest {
+                if set.has_rest() == is_rest {
                     *group = self.select_excluding(set, &taken, rng);
                     taken.extend(group.iter().copied());
                 }
@@ -459,7 +464,7 @@ mod tests {
                 "{text} should be rejected"
             );
         }
-        for text in ["al", "node3", "{}"] {
+        for text in ["al", "node3", "not:rest", "{}"] {
             assert!(
                 serde_saphyr::from_str::<NodeSelector>(text).is_err(),
                 "{text} should be rejected"

@@ -322,6 +322,20 @@ mod tests {
     }
 
     #[test]
+    fn settings_need_no_quotes() {
+        for setting in [
+            "network.security.dialBack: 'off'",
+            "cluster.clusterName: 'no'",
+            "cluster.clusterName: '007'",
+            "cluster.clusterName: '2026_1'",
+        ] {
+            let quoted = format!("zeebe.broker.{setting}");
+            let expected = simulated(true, &quoted).unwrap();
+            assert_eq!(simulated(true, &quoted.replace('\'', "")), Ok(expected));
+        }
+    }
+
+    #[test]
     fn tls_setting_overrides_tls_key() {
         for tls in [false, true] {
             let config = format!("zeebe.broker.network.security.enabled: {tls}");

@@ -11,6 +11,8 @@ use serde::de::{DeserializeSeed, Error as _, IntoDeserializer, MapAccess, Visito
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_saphyr::Spanned;
 
+use crate::scenario::FOR_HINT;
+
 /// One fault or condition, with the keys that say when it applies.
 #[derive(Clone, Debug, Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "{When}", extend("unevaluatedProperties" = false)))]
@@ -134,9 +136,12 @@ impl<'de, M: MapAccess<'de>, What: Deserialize<'de>> MapAccess<'de>
                 return seed.deserialize(name.into_deserializer()).map(Some);
             }
             if self.what.is_some() {
-                let what =
+                let mut message =
                     format!("unexpected key {name}; each fault or condition needs its own entry");
-                return Err(M::Error::custom(what));
+                if self.names.contains(&"for") {
+                    message += &format!(" ({FOR_HINT})");
+                }
+                return Err(M::Error::custom(message));
             }
             self.variant = Some(name);
             let what = What::deserialize(MapAccessDeserializer::new(&mut *self))?;
