@@ -77,6 +77,7 @@ pub(crate) use spec::chaos::FaultMix;
 use crate::{Invariant, NodeId};
 use phalanx_config::source::read_text;
 use phalanx_config::{ConfigError, MembershipSetting};
+use phalanx_gossip::swim::SwimConfig;
 use spec::selector::NodeTable;
 use spec::shape;
 
@@ -116,6 +117,7 @@ pub struct LoadedScenario {
     /// The file's parsed contents.
     pub scenario: Scenario,
     node_table: NodeTable,
+    recovery_time: Duration,
 }
 
 /// A scenario paired with a seed, which together fully determine a run.
@@ -130,6 +132,7 @@ pub struct ScenarioCase {
     /// The steps to perform.
     pub plan: RunPlan,
     node_table: NodeTable,
+    recovery_time: Duration,
 }
 
 impl ScenarioCase {
@@ -359,9 +362,6 @@ impl LoadedScenario {
         }
         let node_table =
             spec::validate::check(&scenario, text, file).map_err(|error| invalid(file, error))?;
-        if scenario.duration == Scenario::UNLIMITED {
-            scenario.duration = DurationSpec(RunPlan::default_duration(&scenario, &node_table));
-        }
         let restarts = scenario
             .timeline
             .iter()
@@ -369,6 +369,7 @@ impl LoadedScenario {
                 FaultSpec::Restart(restart) => restart.config.as_ref(),
                 _ => None,
             });
+        let mut recovery_time = Duration::ZERO;
         for overrides in restarts.map(Some).chain([None]) {
             for (_, member) in node_table.groups() {
                 let settings = member.settings(overrides, file)?;
@@ -377,12 +378,21 @@ impl LoadedScenario {
                     let line = config.map_or(1, |config| config.0.referenced.line());
                     return Err(invalid(file, (line, message)));
                 }
+                recovery_time = recovery_time.max(time_to_recover(&settings.node.membership));
             }
+        }
+        if scenario.duration == Scenario::UNLIMITED {
+            scenario.duration = DurationSpec(RunPlan::default_duration(
+                &scenario,
+                &node_table,
+                recovery_time,
+            ));
         }
         Ok(Self {
             file: file.to_owned(),
             scenario,
             node_table,
+            recovery_time,
         })
     }
 
@@ -393,6 +403,7 @@ impl LoadedScenario {
             file,
             scenario,
             node_table,
+            recovery_time,
         } = self.clone();
         let plan = RunPlan::new(&scenario, &node_table, seed);
         ScenarioCase {
@@ -401,8 +412,18 @@ impl LoadedScenario {
             seed,
             plan,
             node_table,
+            recovery_time,
         }
     }
+}
+
+/// Returns how long a node gets to recover from the last fault. This is a minute with the default
+/// timers, and proportionally more with slower ones.
+fn time_to_recover(config: &SwimConfig) -> Duration {
+    let timeouts = config.failure_timeout.saturating_mul(6);
+    let probes = config.effective_probe_interval().saturating_mul(60);
+    let minute = Duration::from_secs(60);
+    timeouts.max(probes).clamp(minute, 24 * 60 * minute)
 }
 
 /// Parses YAML, leaving values such as `off` and `007` as written, like a configuration file.

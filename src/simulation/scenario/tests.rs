@@ -119,6 +119,22 @@ fn default_duration_covers_faults_and_expectations() {
 }
 
 #[test]
+fn run_waits_for_slow_timers() {
+    for (setting, keys) in [
+        ("failureTimeout: 60s", "timeline: [{at: 10s, isolate: n3}]"),
+        ("probeInterval: 60s", "timeline: [{at: 10s, vanish: n3}]"),
+        (
+            "failureTimeout: 5m",
+            "timeline: [{at: 10s, vanish: n3}]\nduration: 11s\nexpect: {only_invariants: true}",
+        ),
+    ] {
+        let config = format!("{{zeebe.broker.cluster.membership.{setting}}}");
+        let text = format!("nodes: {{count: 3, config: {config}}}\n{keys}");
+        assert_eq!(failure_of(&text), None, "{setting}");
+    }
+}
+
+#[test]
 fn expectations_are_described_in_words() {
     let always =
         "  always:\n    - {from: split.start + 2s, never: {who: n1, as: gone, by: n2..n3}}\n";

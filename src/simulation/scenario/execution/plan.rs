@@ -17,9 +17,6 @@ use crate::scenario::spec::selector::{NodeSelector, NodeTable, node_number};
 use crate::scenario::spec::timeline::{TimeRef, TimelineEntry};
 use crate::{NodeId, NodeSet};
 
-/// How long a run continues after its last fault if the scenario doesn't set a duration.
-const RECOVERY_TIME: Duration = Duration::from_secs(60);
-
 /// The steps to perform during a run.
 #[derive(Clone, Debug)]
 pub struct RunPlan {
@@ -103,7 +100,11 @@ impl RunPlan {
     ///
     /// This is for scenarios that don't set a duration. The scenario must have been validated with
     /// [`Scenario::UNLIMITED`].
-    pub(crate) fn default_duration(scenario: &Scenario, node_table: &NodeTable) -> Duration {
+    pub(crate) fn default_duration(
+        scenario: &Scenario,
+        node_table: &NodeTable,
+        recovery_time: Duration,
+    ) -> Duration {
         // Use the same duration for all seeds. Fault timing varies between seeds by far less than
         // the recovery time. Chaos is the exception, but its end time is known anyway.
         let plan = Self::new(scenario, node_table, 1);
@@ -133,13 +134,13 @@ impl RunPlan {
                     (_, Some(until)) => {
                         Some(plan.time_of(until)).filter(|end| *end < Duration::MAX)
                     }
-                    (from, None) => plan.time_of(from.as_ref()?).checked_add(RECOVERY_TIME),
+                    (from, None) => plan.time_of(from.as_ref()?).checked_add(recovery_time),
                 });
         settle_times
             .map(|after| last_change + after.0)
             .chain(deadlines)
             .chain(window_ends)
-            .fold(last_change + RECOVERY_TIME, Duration::max)
+            .fold(last_change + recovery_time, Duration::max)
     }
 
     fn add(

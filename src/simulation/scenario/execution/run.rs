@@ -42,7 +42,7 @@ fn execute_plan(
         evaluator.evaluate(now, runner)?;
         if now >= duration {
             if case.scenario.expect.expects_convergence() {
-                runner.heal()?;
+                runner.heal(case.recovery_time)?;
             }
             return evaluator.check_ineffective_parts();
         }

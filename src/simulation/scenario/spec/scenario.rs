@@ -31,7 +31,8 @@ pub struct Scenario {
     #[serde(default)]
     pub cost: ScenarioCost,
     /// Virtual run time (default: until a minute after the last fault, or longer if an expectation
-    /// requires it).
+    /// requires it). Raising `failureTimeout` or `probeInterval` stretches that minute in
+    /// proportion, up to a day.
     #[serde(default, skip_serializing_if = "DurationSpec::is_zero")]
     pub duration: DurationSpec,
     /// The nodes to simulate.
