@@ -45,6 +45,9 @@ pub struct FaultImpact {
     pub known_to_all_after_ms: Option<u64>,
     /// The time from the end of the fault until the affected nodes saw each other as alive again.
     pub recovered_after_ms: Option<u64>,
+    /// Whether a failure stopped the run early.
+    #[serde(skip)]
+    pub stopped_early: bool,
 }
 
 impl FaultImpact {
@@ -79,7 +82,7 @@ impl FaultImpact {
             _ if self.lasted_ms.is_none() || self.ended_unnoticed() => {}
             Some(0) => parts.push("no recovery needed".to_owned()),
             Some(took) => parts.push(format!("recovery took {}", format_millis(took))),
-            None => parts.push("not recovered by the end of the run".to_owned()),
+            None => parts.push(describe_unrecovered(self.stopped_early).to_owned()),
         }
         parts.join(", ")
     }
@@ -103,6 +106,14 @@ impl FaultImpact {
 
     fn ended_unnoticed(&self) -> bool {
         !self.was_detected() && self.recovered_after_ms == Some(0)
+    }
+}
+
+pub(super) const fn describe_unrecovered(stopped_early: bool) -> &'static str {
+    if stopped_early {
+        "not yet recovered when the run was stopped early"
+    } else {
+        "not recovered by the end of the run"
     }
 }
 
@@ -165,6 +176,9 @@ pub fn fault_impacts(
     }
     for (at, edge, index) in edges {
         replay.apply_edge(at, edge, index);
+    }
+    for tracker in &mut replay.trackers {
+        tracker.impact.stopped_early = end < case.scenario.duration.0;
     }
     merge_unnoticed_repetitions(replay.trackers)
 }
@@ -518,6 +532,7 @@ mod tests {
             first_death_after_ms: Some(deaths[0] - 10_000),
             known_to_all_after_ms: Some(deaths[11] - 10_000),
             recovered_after_ms: Some(times(MemberState::Alive).last().unwrap() - 40_000),
+            stopped_early: false,
         };
         assert_eq!(impacts, [expected]);
     }

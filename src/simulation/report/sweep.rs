@@ -2,7 +2,7 @@
 
 use std::iter;
 
-use super::impact::{FaultImpact, format_millis};
+use super::impact::{FaultImpact, describe_unrecovered, format_millis};
 use crate::scenario::{FaultSpec, Scenario};
 
 /// Describes the reaction to each scripted fault, given the impacts from all runs.
@@ -59,8 +59,7 @@ fn reactions(occurrences: &[&FaultImpact]) -> Vec<String> {
     let recoveries = times(|it| it.recovered_after_ms.filter(|took| *took > 0));
     let unrecovered = occurrences
         .iter()
-        .filter(|it| it.lasted_ms.is_some() && it.recovered_after_ms.is_none())
-        .count();
+        .filter(|it| it.lasted_ms.is_some() && it.recovered_after_ms.is_none());
 
     let mut lines = Vec::new();
     if deaths.len() > known.len() {
@@ -70,10 +69,15 @@ fn reactions(occurrences: &[&FaultImpact]) -> Vec<String> {
     }
     lines.extend(line("known to all", &known));
     lines.extend(line("recovery", &recoveries));
-    if unrecovered > 0 {
-        lines.push(format!(
-            "not recovered by the end of the run ({unrecovered} of {total} times)"
-        ));
+    for stopped_early in [false, true] {
+        let count = unrecovered
+            .clone()
+            .filter(|it| it.stopped_early == stopped_early)
+            .count();
+        if count > 0 {
+            let label = describe_unrecovered(stopped_early);
+            lines.push(format!("{label} ({count} of {total} times)"));
+        }
     }
     lines
 }

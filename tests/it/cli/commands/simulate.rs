@@ -190,6 +190,21 @@ pass  a, 2 seeds
 }
 
 #[test]
+fn interrupted_recovery_is_reported_as_such() {
+    let dir = TempDir::new().unwrap();
+    let scenario = "\
+nodes: {count: 2}
+timeline: [{at: 5s, crash: n2, for: 5s}]
+expect: {eventually: [{within: 1us, of: 10s, views: truth}]}
+";
+    fs::write(dir.path().join("a.yaml"), scenario).unwrap();
+    for seeds in ["1", "1..2"] {
+        let printed = simulate(dir.path(), &["a.yaml", "--no-shrink", "--seeds", seeds]).stdout;
+        assert!(printed.contains("the run was stopped early"), "{printed}");
+    }
+}
+
+#[test]
 fn failing_scenario_is_shrunk_and_replayable() {
     let dir = TempDir::new().unwrap();
     fs::write(dir.path().join("planted.yaml"), FAILING_SCENARIO).unwrap();
