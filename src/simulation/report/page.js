@@ -90,7 +90,7 @@ function header() {
 
 function legend() {
   const words = [["alive", "alive"], ["suspect", "suspect"], ["dead", "dead"], ["left", "left"],
-    ["unknown", "unknown"], ["down", "not running"], ["paused", "paused"]];
+    ["unknown", "unknown"], ["down", "not running"], ["paused", "paused"], ["bar", "fault"]];
   if (quorumHeight) words.push(["majority", "quorum: majority"], ["minority", "quorum: minority"]);
   for (const [name, text] of words) {
     const item = make(byId("legend"), "li");
@@ -233,9 +233,8 @@ function drawStackedStates(svg, geometry, node, top, height) {
   for (const state of states) if (paths[state]) make(svg, "path", { class: state, d: paths[state] });
   eachSpan(data.activities[node], (from, to, step) => {
     if (step[1] === "up") return;
-    const half = step[1] === "down" ? height : height / 2;
-    make(svg, "rect", { class: step[1], x: geometry.x(from), y: top + height - half,
-      width: Math.max(1, geometry.x(to) - geometry.x(from)), height: half, "fill-opacity": step[1] === "down" ? .55 : 1 });
+    make(svg, "rect", { class: step[1], x: geometry.x(from), y: top,
+      width: Math.max(1, geometry.x(to) - geometry.x(from)), height: height / 4 });
   });
 }
 

@@ -63,6 +63,7 @@ fn browser_renders_simulation_report_timeline() {
         "packets cut between 0, 1, 2 | 3, 4",
         ", 5 s to 35 s</title>",
         "0 s – 60 s",
+        r#"<i class="bar"></i>fault"#,
     ] {
         assert!(drawn.contains(expected), "expected {expected} in {drawn}");
     }
