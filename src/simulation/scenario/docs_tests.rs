@@ -1,10 +1,11 @@
-//! Checks that the schema matches the types, and that every shipped scenario parses.
+//! Checks that the schema matches the types, that every shipped scenario parses, and that the
+//! book's tuning profiles work.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use super::{LoadedScenario, Scenario};
-use phalanx_test_support::{files_below, repository};
+use super::{LoadedScenario, Scenario, SimRunner, run};
+use phalanx_test_support::{files_below, repository, seeds};
 
 /// After changing the types, run `UPDATE_DOCS=1 cargo test docs` to regenerate the schema.
 #[test]
@@ -39,6 +40,43 @@ fn shipped_scenarios_round_trip_through_yaml() {
         assert_eq!(again.scenario.to_yaml(), text, "{}", file.display());
         let spans = |loaded: &LoadedScenario| loaded.case(1).plan.spans;
         assert_eq!(spans(&again), spans(&loaded), "{}", file.display());
+    }
+}
+
+#[test]
+#[ignore = "slow; run by `.ci/run simulations`"]
+fn tuning_profiles_survive_chaos() {
+    let guide = repository().join("docs/howto/tune-failure-detection.md");
+    let guide = fs::read_to_string(guide).unwrap();
+    let blocks = guide.split("```").filter_map(|it| it.split_once('\n'));
+    let profiles: Vec<_> = blocks
+        .map(|(_, code)| code)
+        .filter(|code| code.starts_with("zeebe.broker"))
+        .collect();
+    assert!(profiles.len() >= 3, "only found {profiles:?}");
+    let defaults = "";
+    for profile in profiles.into_iter().chain([defaults]) {
+        let profile = profile.replace('\n', "\n    ");
+        for (voters, udp) in [(3, true), (3, false), (5, true), (5, false)] {
+            let text = format!(
+                "\
+timeline: [{{at: 60s, chaos: {{mean_gap: 5s, until: 3m}}}}]
+nodes:
+  count: 5
+  contacts: n1..n3
+  tls: true
+  config:
+    zeebe.broker.cluster.clusterSize: {voters}
+    zeebe.broker.network.udpEnabled: {udp}
+    {profile}"
+            );
+            let loaded = LoadedScenario::parse(&text, Path::new("chaos.yaml")).unwrap();
+            for seed in seeds(1..=5) {
+                let case = loaded.case(seed);
+                let failure = run(&case, &mut SimRunner::new(&case)).failure;
+                assert_eq!(failure, None, "\n{text}");
+            }
+        }
     }
 }
 

@@ -32,8 +32,8 @@ pub(crate) struct SimulateArgs {
     /// A range of seeds, like 1..20, or a single seed, like 7.
     #[arg(long, value_name = "A..B", default_value = "1")]
     seeds: SeedRange,
-    /// Broker configuration whose membership settings, including `ZEEBE_…` variables, override the
-    /// scenario's.
+    /// Broker configuration whose `cluster.membership` settings and `udpEnabled`, including
+    /// `ZEEBE_…` variables, override the scenario's. Its other settings are ignored.
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
     /// Number of threads (default: one per CPU).

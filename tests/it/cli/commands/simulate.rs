@@ -96,6 +96,11 @@ fn shipped_admission_scenarios_pass() {
 }
 
 #[test]
+fn wan_profile_passes_with_voters() {
+    assert_scenarios_pass("quorum", &["wan-profile-with-voters"]);
+}
+
+#[test]
 fn simulate_output_is_independent_of_thread_count() {
     let dir = TempDir::new().unwrap();
     let files = [
@@ -295,6 +300,20 @@ timeline:
     let overridden = run("2s", &["--config", "broker.yaml"]);
     assert_eq!(overridden, run("500ms", &[]));
     assert_ne!(overridden, run("2s", &[]));
+}
+
+#[test]
+fn broker_config_can_disable_udp() {
+    let dir = TempDir::new().unwrap();
+    let scenario = "{nodes: {count: 3}, timeline: [{at: 10s, pause: n3, for: 45s}], duration: 70s}";
+    fs::write(dir.path().join("a.yaml"), scenario).unwrap();
+    for (udp, expected) in [(true, "no deaths"), (false, "known to all")] {
+        let config = format!("zeebe.broker.network.udpEnabled: {udp}");
+        fs::write(dir.path().join("broker.yaml"), config).unwrap();
+        let arguments = ["a.yaml", "--config", "broker.yaml"];
+        let run = simulate_with(dir.path(), &arguments, &[(FAILURE_TIMEOUT, "60s")]);
+        assert!(run.stdout.contains(expected), "{}", run.stdout);
+    }
 }
 
 #[test]
