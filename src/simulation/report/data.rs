@@ -6,7 +6,7 @@
 use serde_json::{Value, json};
 
 use super::timeline::ChartSeries;
-use super::{FaultSpan, HtmlReportMeta, micros};
+use super::{FaultSpan, HtmlReportMeta, micros, refused_joins, timeline_rows};
 use crate::model::nodes::NodeId;
 use crate::scenario::FailedRule;
 use crate::transcript::{FaultPhase, PacketOutcome, Transcript, TranscriptEntry};
@@ -46,12 +46,9 @@ pub(super) fn data(transcript: &Transcript, meta: &HtmlReportMeta<'_>) -> Value 
             "node": failure.node.map(NodeId::index),
         })),
         "nodes": transcript.names().collect::<Vec<_>>(),
+        "tls": meta.tls.map(|tls| tls.to_string()),
         "faults": fault_spans(transcript, meta),
-        "impacts": meta.impacts.iter().map(|impact| json!({
-            "start": impact.start(),
-            "cause": impact.cause(),
-            "effect": impact.effect(),
-        })).collect::<Vec<_>>(),
+        "impacts": timeline_rows(meta.impacts, &refused_joins(transcript)),
         "activities": series.activities,
         "quorums": series.quorums,
         "views": meta.views,

@@ -87,15 +87,6 @@ impl FaultImpact {
         parts.join(", ")
     }
 
-    /// Formats the fault's start time.
-    #[must_use]
-    pub fn start(&self) -> String {
-        match self.at_ms {
-            0 => "0 s".to_owned(),
-            at => format_millis(at),
-        }
-    }
-
     /// Returns whether any node suspected or lost a member because of the fault.
     #[must_use]
     pub const fn was_detected(&self) -> bool {
@@ -129,7 +120,14 @@ pub(super) fn format_millis(millis: u64) -> String {
     }
 }
 
-fn millis(time: Duration) -> u64 {
+pub(super) fn format_start(at_ms: u64) -> String {
+    match at_ms {
+        0 => "0 s".to_owned(),
+        at => format_millis(at),
+    }
+}
+
+pub(super) fn millis(time: Duration) -> u64 {
     u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
 }
 

@@ -13,21 +13,24 @@
 //! |---|---|
 //! | `impact` | detection and recovery times, shared with the terminal and JSON output |
 //! | `sweep` | the median and maximum of those times over many seeds |
+//! | `refusals` | refused joins, and their place among the faults |
 //! | `timeline` | the chart series: process states, lanes and convergence |
 //! | `data` | the JSON data embedded in the page |
 //! | `page.html`, `page.css`, `page.js` | the page itself |
 
 mod data;
 mod impact;
+mod refusals;
 mod sweep;
 mod timeline;
 
 use std::time::Duration;
 
-use super::scenario::{ExpectationLine, FaultSpan, ScenarioFailure};
+use super::scenario::{ExpectationLine, FaultSpan, ScenarioFailure, TlsUsage};
 use super::transcript::Transcript;
 use data::data;
 pub use impact::{FaultImpact, fault_impacts};
+pub use refusals::{RefusedJoins, TimelineRow, refused_joins, timeline_rows};
 #[doc(hidden)]
 pub use sweep::summarize_impacts;
 
@@ -38,6 +41,8 @@ pub struct HtmlReportMeta<'a> {
     pub title: &'a str,
     /// A one- or two-sentence description of the run.
     pub description: &'a str,
+    /// Whether the nodes used TLS, if known.
+    pub tls: Option<TlsUsage>,
     /// A command that reproduces the run.
     pub replay_command: &'a str,
     /// The run's expectations. If `failure` refers to one of them, it is marked as failed.

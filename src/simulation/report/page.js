@@ -83,7 +83,7 @@ function header() {
   fact("Seed", data.seed);
   if (data.replay) fact("Replay", data.replay, "code");
   fact("Trace hash", data.trace_hash, "code");
-  fact("Nodes", `${data.nodes.length}`);
+  fact("Nodes", data.nodes.length + (data.tls ? ` (${data.tls})` : ""));
   const recovery = data.end - data.length >= 1e6 ? `, plus ${seconds(data.end - data.length)} to check that the cluster recovers and stays stable` : "";
   fact("Duration", seconds(data.length) + recovery);
 }

@@ -2,7 +2,7 @@
 
 use std::iter;
 
-use super::impact::{FaultImpact, describe_unrecovered, format_millis};
+use super::impact::{FaultImpact, describe_unrecovered, format_millis, format_start};
 use crate::scenario::{FaultSpec, Scenario};
 
 /// Describes the reaction to each scripted fault, given the impacts from all runs.
@@ -22,7 +22,7 @@ pub fn summarize_impacts(scenario: &Scenario, impacts: &[FaultImpact]) -> Vec<St
             .collect();
         let mut headings = occurrences
             .iter()
-            .map(|it| format!("at {}  {}", it.start(), it.cause()));
+            .map(|it| format!("at {}  {}", format_start(it.at_ms), it.cause()));
         let Some(heading) = headings.next() else {
             continue;
         };

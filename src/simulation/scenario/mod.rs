@@ -35,6 +35,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 use std::{fmt, io};
 
+use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value as Json, json};
 use serde_saphyr::{Error as YamlError, UserMessageFormatter};
@@ -116,8 +117,32 @@ pub struct LoadedScenario {
     pub file: PathBuf,
     /// The file's parsed contents.
     pub scenario: Scenario,
+    /// Whether the nodes use TLS, once all their settings are applied.
+    pub tls: TlsUsage,
     node_table: NodeTable,
     recovery_time: Duration,
+}
+
+/// Whether a scenario's nodes use TLS.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub enum TlsUsage {
+    /// Every node uses TLS throughout.
+    On,
+    /// No node ever uses TLS.
+    Off,
+    /// The mode differs between nodes, or changes with a restart.
+    Mixed,
+}
+
+impl fmt::Display for TlsUsage {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::On => "TLS",
+            Self::Off => "plaintext",
+            Self::Mixed => "TLS and plaintext",
+        })
+    }
 }
 
 /// A scenario paired with a seed, which together fully determine a run.
@@ -370,6 +395,7 @@ impl LoadedScenario {
                 _ => None,
             });
         let mut recovery_time = Duration::ZERO;
+        let mut uses_tls = Vec::new();
         for overrides in restarts.map(Some).chain([None]) {
             for (_, member) in node_table.groups() {
                 let settings = member.settings(overrides, file)?;
@@ -379,6 +405,7 @@ impl LoadedScenario {
                     return Err(invalid(file, (line, message)));
                 }
                 recovery_time = recovery_time.max(time_to_recover(&settings.node.membership));
+                uses_tls.push(settings.node.credentials.is_some());
             }
         }
         if scenario.duration == Scenario::UNLIMITED {
@@ -388,9 +415,15 @@ impl LoadedScenario {
                 recovery_time,
             ));
         }
+        let tls = match (uses_tls.contains(&true), uses_tls.contains(&false)) {
+            (true, true) => TlsUsage::Mixed,
+            (true, false) => TlsUsage::On,
+            (false, _) => TlsUsage::Off,
+        };
         Ok(Self {
             file: file.to_owned(),
             scenario,
+            tls,
             node_table,
             recovery_time,
         })
@@ -404,6 +437,7 @@ impl LoadedScenario {
             scenario,
             node_table,
             recovery_time,
+            ..
         } = self.clone();
         let plan = RunPlan::new(&scenario, &node_table, seed);
         ScenarioCase {

@@ -119,6 +119,15 @@ fn default_duration_covers_faults_and_expectations() {
 }
 
 #[test]
+fn tls_usage_follows_settings_and_restarts() {
+    let config = "config: {zeebe.broker.network.security.enabled: true}";
+    let always = format!("nodes: {{count: 1, {config}}}");
+    assert_eq!(parse(&always).unwrap().tls, TlsUsage::On);
+    let later = HALVES.replace(SPLIT, &format!("at: 5s, restart: {{nodes: n1, {config}}}"));
+    assert_eq!(parse(&later).unwrap().tls, TlsUsage::Mixed);
+}
+
+#[test]
 fn run_waits_for_slow_timers() {
     for (setting, keys) in [
         ("failureTimeout: 60s", "timeline: [{at: 10s, isolate: n3}]"),

@@ -14,7 +14,9 @@ use std::thread;
 use super::SimulateArgs;
 use super::overrides::Overrides;
 use phalanx_simulation::TranscriptDetail;
-use phalanx_simulation::report::{FaultImpact, HtmlReportMeta, fault_impacts, page};
+use phalanx_simulation::report::{
+    FaultImpact, HtmlReportMeta, RefusedJoins, fault_impacts, page, refused_joins,
+};
 use phalanx_simulation::scenario::{
     LoadedScenario, RunOutcome, ScenarioCase, ScenarioCost, SimRunner, run,
 };
@@ -38,6 +40,7 @@ pub(super) struct SeedRunResult {
     pub(super) outcome: RunOutcome,
     /// The cluster's reaction to each fault.
     pub(super) impacts: Vec<FaultImpact>,
+    pub(super) refusals: Vec<RefusedJoins>,
     /// The second run's trace hash, if it differs from the first.
     pub(super) other_hash: Option<u64>,
     /// The HTML report's path or the error from writing it, if a report was requested.
@@ -117,13 +120,13 @@ fn run_job(job: &SeedRun, pages: Option<&Path>) -> SeedRunResult {
     let mut runner = SimRunner::with_detail(&case, detail);
     let outcome = run(&case, &mut runner);
     let impacts = fault_impacts(&case, runner.network().transcript(), runner.elapsed());
-    let page =
-        pages.map(|dir| write_page(dir, &job.replay_command, &case, &runner, &outcome, &impacts));
+    let page = pages.map(|dir| write_page(dir, job, &case, &runner, &outcome, &impacts));
     let again = job.is_run_twice.then(|| run_in_simulator(&case).trace_hash);
     SeedRunResult {
         other_hash: again.filter(|hash| *hash != outcome.trace_hash),
         outcome,
         impacts,
+        refusals: refused_joins(runner.network().transcript()),
         page,
     }
 }
@@ -135,7 +138,7 @@ pub(super) fn run_in_simulator(case: &ScenarioCase) -> RunOutcome {
 /// Writes a run's HTML report to `dir` and returns its path.
 fn write_page(
     dir: &Path,
-    replay_command: &str,
+    job: &SeedRun,
     case: &ScenarioCase,
     runner: &SimRunner,
     outcome: &RunOutcome,
@@ -144,7 +147,8 @@ fn write_page(
     let meta = HtmlReportMeta {
         title: &case.scenario.name,
         description: &case.scenario.about,
-        replay_command,
+        tls: Some(job.loaded.tls),
+        replay_command: &job.replay_command,
         expectations: case.scenario.describe_expectations(),
         checks_invariants: true,
         failure: outcome.failure.as_ref(),

@@ -175,6 +175,47 @@ timeline: [{at: 10s, every: 10s, times: 7, crash: n3, for: 2s}]
 }
 
 #[test]
+fn every_output_shows_mode_and_refusal() {
+    let dir = TempDir::new().unwrap();
+    let scenario = "\
+nodes: {groups: [{name: a, count: 1, tls: true}, {name: b, count: 1, start: {at: 8s}}]}
+timeline: [{at: 9s, start: {nodes: n2}}]
+";
+    fs::write(dir.path().join("a.yaml"), scenario).unwrap();
+    let print = |flag, value| simulate(dir.path(), &["a.yaml", flag, value]).stdout;
+    let expected = "\
+at 8 s  n2 tried to join
+        refused with SecurityMismatch
+pass  a, seed 1 (TLS and plaintext)
+";
+    assert_eq!(print("--report", "."), expected);
+
+    let page = fs::read_to_string(dir.path().join("a-1.html")).unwrap();
+    assert!(page.contains("refused with SecurityMismatch") && page.contains("TLS and plaintext"));
+
+    let sweep = print("--seeds", "1..2");
+    assert!(sweep.contains("SecurityMismatch (2 of 2 seeds)"), "{sweep}");
+
+    let json: Value = serde_json::from_str(&print("--format", "json")).unwrap();
+    assert_eq!(json["tls"], "mixed");
+    assert_eq!(json["refused_joins"][0]["code"], "SecurityMismatch");
+}
+
+#[test]
+fn retried_tls_mismatch_is_shown_once() {
+    let dir = TempDir::new().unwrap();
+    let scenario = "\
+nodes:
+  config: {zeebe.broker.cluster.joinRetryRefused: true}
+  groups: [{name: a, count: 1}, {name: b, count: 1, tls: true}]
+expect: {only_invariants: true}
+";
+    fs::write(dir.path().join("a.yaml"), scenario).unwrap();
+    let printed = simulate(dir.path(), &["a.yaml"]).stdout;
+    assert_eq!(printed.matches("SecurityMismatch").count(), 1, "{printed}");
+}
+
+#[test]
 fn seed_range_summarizes_each_scripted_fault() {
     let dir = TempDir::new().unwrap();
     let scenario = "\
@@ -188,7 +229,7 @@ timeline: [{at: 10s, every: 10s, times: 2, crash: n3, for: 2s}, {at: 40s, pause:
   recovery: median .*s, maximum .*s \(4 of 4 times\)
 at 40 s  pause n2 for 1 ms
   no deaths
-pass  a, 2 seeds
+pass  a, 2 seeds \(plaintext\)
 ";
     let expected = regex_lite::Regex::new(&format!("^{summary}{summary}$")).unwrap();
     assert!(expected.is_match(&printed), "{printed}");
@@ -235,7 +276,7 @@ fn failing_scenario_is_shrunk_and_replayable() {
     let smaller = "planted-seed-2-shrunk.yaml";
     let again = simulate(dir.path(), &[smaller, "--seeds", "2", "--no-shrink"]);
     assert_eq!(again.code, 1, "{}", again.stderr);
-    assert!(again.stdout.ends_with(", seed 2\n"), "{}", again.stdout);
+    assert!(again.stdout.contains(", seed 2 "), "{}", again.stdout);
     assert!(again.stderr.contains("--seeds 1..2"), "{}", again.stderr);
     let text = fs::read_to_string(dir.path().join(smaller)).unwrap();
     assert!(
