@@ -7,6 +7,7 @@ cost: quick
 duration: 100s
 nodes:
   count: 7
+  tls: true
 timeline:
   - {id: bridge, at: 10s, partition: [n1..n4, n4..n7], for: 45s}
 expect:

@@ -9,6 +9,7 @@ duration: 150s
 nodes:
   count: 8
   contacts: n1..n2
+  tls: true
 timeline:
   - {id: split, at: 10s, partition: [n1..n2, rest], for: 80s}
 expect:

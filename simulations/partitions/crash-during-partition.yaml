@@ -7,6 +7,7 @@ cost: quick
 duration: 110s
 nodes:
   count: 8
+  tls: true
 timeline:
   - {id: split, at: 10s, partition: [n1..n4, n5..n8], for: 50s}
   - {at: 30s, crash: n3}

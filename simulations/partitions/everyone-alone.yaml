@@ -8,6 +8,7 @@ duration: 150s
 nodes:
   count: 6
   contacts: n1..n2
+  tls: true
 timeline:
   - {id: outage, at: 10s, isolate: all, for: 80s}
 expect:

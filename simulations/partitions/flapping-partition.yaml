@@ -7,6 +7,7 @@ cost: quick
 duration: 170s
 nodes:
   count: 8
+  tls: true
 timeline:
   - {id: flap, at: 10s, every: 10s, times: 10, for: 5s, partition: [n1..n4, n5..n8]}
 expect:

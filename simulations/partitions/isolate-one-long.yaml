@@ -8,6 +8,7 @@ duration: 400s
 nodes:
   count: 5
   contacts: n1..n2
+  tls: true
 timeline:
   - {id: alone, at: 10s, isolate: n4, for: 300s}
 expect:

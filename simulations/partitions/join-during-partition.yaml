@@ -9,6 +9,7 @@ nodes:
   groups:
     - {name: first, count: 6}
     - {name: joiner, count: 1, start: {later: true}, contacts: n1}
+  tls: true
 timeline:
   - {id: split, at: 10s, partition: [[n1..n3, n7], n4..n6], for: 40s}
   - {id: join, at: 30s, start: {nodes: n7}}

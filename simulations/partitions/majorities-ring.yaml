@@ -8,6 +8,7 @@ cost: quick
 duration: 120s
 nodes:
   count: 7
+  tls: true
 timeline:
   - {id: ring, at: 10s, majorities_ring: all, for: 60s}
 expect:

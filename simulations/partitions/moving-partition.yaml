@@ -8,6 +8,7 @@ duration: 150s
 nodes:
   count: 8
   contacts: [n1, n5]
+  tls: true
 timeline:
   - {at: 10s, isolate: n1..n2, for: 25s}
   - {at: 30s, isolate: n3..n4, for: 25s}

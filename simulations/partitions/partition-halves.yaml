@@ -7,6 +7,7 @@ cost: quick
 duration: 120s
 nodes:
   count: 12
+  tls: true
 timeline:
   - {id: split, at: 10s, partition: [n1..n6, n7..n12], for: 60s}
 expect:

@@ -7,6 +7,7 @@ cost: quick
 duration: 130s
 nodes:
   count: 11
+  tls: true
 timeline:
   - {id: split, at: 10s, partition: [n1..n4, rest], for: 60s}
 expect:

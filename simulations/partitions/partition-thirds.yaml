@@ -7,6 +7,7 @@ cost: quick
 duration: 150s
 nodes:
   count: 9
+  tls: true
 timeline:
   - {id: split, at: 10s, partition: [n1..n3, n4..n6, n7..n9], for: 80s}
 expect:

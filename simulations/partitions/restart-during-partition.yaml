@@ -8,6 +8,7 @@ duration: 110s
 nodes:
   count: 8
   contacts: [n1, n5]
+  tls: true
 timeline:
   - {id: split, at: 10s, partition: [n1..n4, n5..n8], for: 50s}
   - {id: back, at: 30s, restart: {nodes: n3, down: 5s}}

@@ -9,6 +9,7 @@ nodes:
   count: 8
   contacts: [n1, n5]
   start: {at: 1s}
+  tls: true
 timeline:
   - {id: split, at: 0s, partition: [n1..n4, n5..n8], for: 30s}
 expect:

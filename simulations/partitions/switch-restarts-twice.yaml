@@ -5,7 +5,7 @@ about: >
   outages, the members must see each other as alive again within 5 s.
 cost: quick
 duration: 320s
-nodes: {count: 5}
+nodes: {count: 5, tls: true}
 timeline:
   - {id: first, at: 20s, isolate: all, for: 60s}
   - {id: second, at: 200s, isolate: all, for: 60s}

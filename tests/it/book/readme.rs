@@ -100,6 +100,7 @@ fn browser_renders_readme_simulation_report() {
     for expected in [
         r#"class="pass">PASS<"#,
         r#"class="met">at the end: each node sees exactly the nodes it can reach"#,
+        "<dd>5 (TLS)",
         "<dd>100 s, plus 10 s",
         "0 s – 110 s",
         "halves.yaml --seeds 1</code>",
