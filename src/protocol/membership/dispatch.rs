@@ -343,6 +343,7 @@ impl Membership {
                 if matches!(event, SwimEvent::MemberJoined(_)) {
                     self.discovery.handle_peer_joined();
                     self.metadata.handle_joined(member.record());
+                    self.replication_failures.forget(id);
                 }
                 let is_broadcast = context.options.params.broadcast_updates;
                 let source = self.identities.source();
@@ -382,5 +383,6 @@ impl Membership {
         self.links.cancel_message_dials(context, member.id());
         self.discovery.resume_if_alone(context, &self.local);
         self.metadata.stop_fetching(member.id());
+        self.replication_failures.forget(member.id());
     }
 }

@@ -247,6 +247,7 @@ impl Membership {
     pub fn handle_timeout(&mut self, now: Timestamp) {
         self.context.now = now;
         self.report_late_wakeup();
+        self.replication_failures.expire(now);
         self.expire_links();
         if self.local.is_running() {
             self.identities

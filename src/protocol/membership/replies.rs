@@ -7,6 +7,7 @@
 use super::Membership;
 use crate::interface::{BarrierOutcome, LinkId};
 use crate::replication::barrier;
+use crate::replication::failures::Exchange;
 use crate::replication::metadata::MissCause;
 use crate::requests::{PendingRequest, ProtocolViolation, RequestEvent, RequestOwner};
 use crate::sync;
@@ -144,7 +145,7 @@ impl Membership {
     ) -> Result<(), ProtocolViolation> {
         match progress {
             Progress::Replied { reply, last, link } => match reply {
-                Reply::Same => self.syncs.handle_done(request.id),
+                Reply::Same => self.finish_sync(request),
                 Reply::Digest(entries) => {
                     if let Some(digest) = self.syncs.receive_digest(request.id, entries, last)? {
                         let (requests, links) = (&mut self.requests, &mut self.links);
@@ -154,15 +155,25 @@ impl Membership {
                 Reply::Members(entries) => {
                     self.merge_page(link, &request.peer, entries)?;
                     if last {
-                        self.syncs.handle_done(request.id);
+                        self.finish_sync(request);
                     }
                 }
                 _ => return Err(ProtocolViolation),
             },
             Progress::Delayed => {}
-            Progress::Failed(_) => self.syncs.handle_failure(&mut self.context, request),
+            Progress::Failed(_) => {
+                self.syncs.handle_failure(&mut self.context, request);
+                self.replication_failures
+                    .record(&self.context, &request.peer, Exchange::Sync);
+            }
         }
         Ok(())
+    }
+
+    fn finish_sync(&mut self, request: &PendingRequest) {
+        self.syncs.handle_done(request.id);
+        self.replication_failures
+            .clear(&request.peer, Exchange::Sync);
     }
 
     fn notify_identities(
@@ -201,10 +212,15 @@ impl Membership {
                 metadata.receive(context, links, &mut self.identities, request, &deltas)?;
                 if last {
                     metadata.handle_miss(context, links, request, MissCause::NotInReply);
+                    self.replication_failures
+                        .clear(&request.peer, Exchange::Metadata);
                 }
             }
-            Progress::Delayed | Progress::Failed(_) => {
+            Progress::Delayed => metadata.handle_miss(context, links, request, MissCause::NoReply),
+            Progress::Failed(_) => {
                 metadata.handle_miss(context, links, request, MissCause::NoReply);
+                self.replication_failures
+                    .record(context, &request.peer, Exchange::Metadata);
             }
         }
         Ok(())
