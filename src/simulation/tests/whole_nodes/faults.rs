@@ -31,7 +31,7 @@ pub(super) fn covers(outer: &Window, inner: &Window) -> bool {
 /// instead.
 #[derive(Clone, Default)]
 pub(super) struct Faults {
-    rules: Vec<(Window, FaultRule)>,
+    pub(super) rules: Vec<(Window, FaultRule)>,
     /// The rule that blocks UDP. Links behind this firewall still count as clean, except during
     /// `warm_ups`.
     firewall: Option<(Window, FaultRule)>,

@@ -111,6 +111,8 @@ pub(super) struct Life {
     pub(super) death_events: Vec<(Duration, LifeId)>,
     /// Each time the node blamed a firewall, and the member concerned.
     pub(super) firewall_warnings: Vec<(Duration, NodeId)>,
+    /// The members that the node named in `ReplicationFailing`, sampled every second.
+    pub(super) replication_warnings: Vec<(Duration, NodeId)>,
     /// The node's quorum status at each poll.
     pub(super) quorum: Vec<(Duration, QuorumStatus)>,
     /// The latest version of the node's own metadata.
@@ -209,6 +211,7 @@ impl Life {
             deaths: Vec::new(),
             death_events: Vec::new(),
             firewall_warnings: Vec::new(),
+            replication_warnings: Vec::new(),
             quorum: Vec::new(),
             metadata_version: 0,
             metadata_changed_at: None,

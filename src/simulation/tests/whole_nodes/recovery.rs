@@ -6,7 +6,7 @@ use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
 use super::promises::DETECTION_TIME;
-use super::{Cluster, POLL_INTERVAL, TestResult, name};
+use super::{Cluster, POLL_INTERVAL, TestResult};
 use crate::Testbed;
 use phalanx_gossip::member::MemberId;
 use phalanx_node::{IncomingStream, Messenger, Node};
@@ -54,11 +54,7 @@ pub(super) async fn check(cluster: &Cluster) -> TestResult<()> {
         is_missing.then(|| "a member still restarts".to_owned())
     };
     wait_until_none(cluster, deadline, has_all).await?;
-    let mut nodes = cluster.nodes.lock().clone();
-    let lost = cluster.setup.lasting.lost_host.map(|(host, _)| host);
-    for gone in lost.into_iter().chain(cluster.setup.revoked_member()) {
-        nodes.remove(&name(gone));
-    }
+    let nodes = cluster.survivors();
     let mut pings = Vec::new();
     for (from, node) in &nodes {
         for to in nodes.keys() {

@@ -63,6 +63,7 @@ fn base() -> Setup {
         with_initial_metadata: Vec::new(),
         revocation: None,
         rollout: None,
+        tcp_cut: None,
         has_join_token: false,
         has_two_releases: false,
         imitated_bug: None,
@@ -961,6 +962,49 @@ fn random_clusters_survive_longest_pauses() {
         assert_eq!(report.verdicts.checked[&Promise::PausedMemberStaysAlive], 2);
         keeps_promises(&report)
     });
+}
+
+#[test]
+fn tcp_cut_is_reported_for_every_node() {
+    for_each_seed(seeds(1..=20), async |network| {
+        let setup = Setup {
+            tcp_cut: Some(LinkSet::All),
+            ..base()
+        };
+        let report = run(network, setup, Some("[]")).await?;
+        assert_eq!(
+            report.verdicts.checked[&Promise::FailingReplicationIsReported],
+            3
+        );
+        keeps_promises(&report)
+    });
+}
+
+#[test]
+fn wrong_replication_warnings_break_their_promises() {
+    for (bug, tcp_cut, promise) in [
+        (
+            Bug::SilentReplicationFailure,
+            Some(LinkSet::All),
+            Promise::FailingReplicationIsReported,
+        ),
+        (
+            Bug::FalseReplicationWarning,
+            None,
+            Promise::ReplicationWarningIsTrue,
+        ),
+    ] {
+        for_each_seed([1], async |network| {
+            let setup = Setup {
+                tcp_cut: tcp_cut.clone(),
+                imitated_bug: Some(bug),
+                ..base()
+            };
+            let broken = run(network, setup, Some("[]")).await?.verdicts.broken;
+            assert!(broken.keys().eq([&promise]), "{broken:?}");
+            Ok(())
+        });
+    }
 }
 
 #[test]

@@ -13,10 +13,10 @@ use super::lasting::LastingFaults;
 use super::network_outage::NetworkOutage;
 use super::revocation::Revocation;
 use super::rollout::Rollout;
-use super::{name, secs};
+use super::{name, replication, secs};
 use crate::model::rng::SimRng;
 use crate::scenario::{FaultKind, FaultMix};
-use crate::{NodeId, Probability};
+use crate::{LinkSet, NodeId, Probability};
 use phalanx_node::DEFAULT_PORT;
 use phalanx_node::transport::Transport;
 use phalanx_protocol::VOTERS_MAX;
@@ -63,6 +63,8 @@ pub(super) struct Setup {
     pub(super) with_initial_metadata: Vec<NodeId>,
     pub(super) revocation: Option<Revocation>,
     pub(super) rollout: Option<Rollout>,
+    /// The links on which TCP is cut once the cluster has recovered.
+    pub(super) tcp_cut: Option<LinkSet>,
     pub(super) has_join_token: bool,
     /// Whether each node randomly runs either the current or the next release when it starts.
     /// The next release can only be imitated in plaintext clusters without a join token.
@@ -76,8 +78,10 @@ pub(super) struct Setup {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Bug {
     EmptyViewAfterStop,
+    FalseReplicationWarning,
     ReadyAtFirstPeer,
     ShortFailureTimeout,
+    SilentReplicationFailure,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -169,6 +173,7 @@ impl Setup {
             with_initial_metadata: Vec::new(),
             revocation: None,
             rollout: None,
+            tcp_cut: None,
             has_join_token: SimRng::new(seed, "join token").below(3) == 0,
             has_two_releases: rng.below(2) == 0,
             imitated_bug: None,
@@ -188,6 +193,7 @@ impl Setup {
         setup.with_initial_metadata = setup.nodes().filter(|_| rng.below(3) == 0).collect();
         setup.revocation = Revocation::draw(seed, &setup);
         setup.rollout = Rollout::draw(seed, &setup);
+        setup.tcp_cut = replication::draw_cut(seed, &setup);
         setup
     }
 
