@@ -9,7 +9,7 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-use phalanx_test_support::{isolated_command, repository};
+use phalanx_test_support::{files_below, isolated_command, repository};
 use regex_lite::Regex;
 
 use crate::support::cargo;
@@ -17,8 +17,7 @@ use crate::support::cargo;
 #[test]
 #[ignore = "calls rustc directly; run by `.ci/run examples`"]
 fn api_examples_compile_against_phalanx() {
-    let mut examples = Vec::new();
-    collect(&repository().join("src"), &mut examples);
+    let examples = collect(&repository().join("src"));
     assert!(
         examples.len() > 50,
         "found only {} examples",
@@ -48,29 +47,26 @@ fn api_examples_compile_against_phalanx() {
 }
 
 /// Collects the examples under `directory` that start with the hidden line, and strips it.
-fn collect(directory: &Path, examples: &mut Vec<String>) {
+fn collect(directory: &Path) -> Vec<String> {
     let example = r"/// # (?:use .* as phalanx;|mod phalanx .*)\n((?s:.*?)) */// ```";
     let example = Regex::new(example).unwrap();
     let prefix = Regex::new(r"(?m)^ */// ?(# )?").unwrap();
     let runner = Regex::new(r".*# phalanx_node::doctest::.*\n").unwrap();
-    for entry in fs::read_dir(directory).unwrap() {
-        let path = entry.unwrap().path();
-        if path.is_dir() {
-            collect(&path, examples);
-        } else if path.extension().is_some_and(|extension| extension == "rs") {
-            let source = fs::read_to_string(&path).unwrap();
-            assert!(
-                !source.contains("/// # async fn example(node: phalanx_"),
-                "examples in {} should alias their crate as `phalanx` in a hidden line",
-                path.display()
-            );
-            for found in example.captures_iter(&source) {
-                let code = runner.replace(&found[1], "");
-                let code = prefix.replace_all(&code, "");
-                examples.push(format!("// {}\n{code}", path.display()));
-            }
+    let mut examples = Vec::new();
+    for path in files_below(directory, "rs") {
+        let source = fs::read_to_string(&path).unwrap();
+        assert!(
+            !source.contains("/// # async fn example(node: phalanx_"),
+            "examples in {} should alias their crate as `phalanx` in a hidden line",
+            path.display()
+        );
+        for found in example.captures_iter(&source) {
+            let code = runner.replace(&found[1], "");
+            let code = prefix.replace_all(&code, "");
+            examples.push(format!("// {}\n{code}", path.display()));
         }
     }
+    examples
 }
 
 /// Lets `rustc` use the named libraries, which `cargo test` has already built for the examples.
