@@ -204,8 +204,12 @@ impl LocalCluster<'_> {
                 &format!(" {verdict:<6}{name:<16}{text}"),
                 json!({ "check": name, "ok": outcome.is_ok(), "text": text }),
             );
-            if let Err(CheckFailure { node, cause }) = outcome {
-                return Err(node.error(&format!("failed the {name} check: {cause}")));
+            let failure = outcome.err().map(|CheckFailure { node, cause }| {
+                node.error(&format!("failed the {name} check: {cause}"))
+            });
+            // A crash would explain a failure, and the refusal checks can pass despite one.
+            if let Some(error) = self.exit_errors().pop().or(failure) {
+                return Err(error);
             }
         }
         Ok(())

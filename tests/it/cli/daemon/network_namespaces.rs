@@ -5,7 +5,7 @@
 //! report themselves as skipped without them.
 
 use std::fs;
-use std::io::Write;
+use std::io::{BufRead, BufReader, Write};
 use std::pin::pin;
 use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -20,7 +20,7 @@ use serde_json::Value;
 use tokio::time::timeout;
 
 use crate::cli::fixture::{BrokerFixture, BrokerSecurity, TIMEOUT, phalanx, run};
-use crate::support::{ChildProcess, wait_until};
+use crate::support::{ChildProcess, send_signal, wait_until};
 
 const NODES: u32 = 3;
 const ALL_ALIVE: [&str; 3] = ["0=alive", "1=alive", "2=alive"];
@@ -251,16 +251,43 @@ fn run_with_stdin(program: &[&str], text: &str) -> Result<(), String> {
     }
 }
 
-#[ignore = "needs root; run by `.ci/run root`"]
-#[test]
-fn local_check_fails_when_udp_is_blocked() {
-    let Some(network) = NamespaceNetwork::new(1, &[]) else {
-        return;
-    };
+fn host_without_udp() -> Option<NamespaceNetwork> {
+    let network = NamespaceNetwork::new(1, &[])?;
     let rules = "add table ip t\n\
                  add chain ip t c { type filter hook input priority 0; }\n\
                  add rule ip t c meta l4proto udp drop\n";
     network.exec(1, &["nft", "-f", "-"], rules);
+    Some(network)
+}
+
+/// Blocking UDP stalls the gossip check, which leaves time to kill a node.
+#[ignore = "needs root; run by `.ci/run root`"]
+#[test]
+fn local_check_reports_a_crashed_node() {
+    let Some(network) = host_without_udp() else {
+        return;
+    };
+    let directory = tempfile::tempdir().unwrap();
+    let variables = [("TMPDIR", directory.path().display().to_string())];
+    let mut command = network.phalanx(1, &["local", "--tls", "--check"], &variables);
+    command.stdout(Stdio::piped()).stderr(Stdio::piped());
+    let mut local = command.spawn().unwrap();
+    let stdout = BufReader::new(local.stdout.take().unwrap());
+    let mut lines = stdout.lines().map(Result::unwrap);
+    let row = lines.nth(2).unwrap();
+    let pid = row.split_whitespace().nth(1).unwrap().parse().unwrap();
+    assert!(lines.any(|line| line.contains("encrypted TCP")));
+    assert!(send_signal("KILL", pid));
+    let err = String::from_utf8(local.wait_with_output().unwrap().stderr).unwrap();
+    assert!(err.contains("node 1 exited unexpectedly"), "{err}");
+}
+
+#[ignore = "needs root; run by `.ci/run root`"]
+#[test]
+fn local_check_fails_when_udp_is_blocked() {
+    let Some(network) = host_without_udp() else {
+        return;
+    };
     let directory = tempfile::tempdir().unwrap();
     let variables = [("TMPDIR", directory.path().display().to_string())];
     let (code, out, err) = run(&mut network.phalanx(1, &["local", "--tls", "--check"], &variables));
