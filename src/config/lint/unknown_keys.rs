@@ -245,7 +245,11 @@ impl UnknownName {
     /// same file doesn't count.
     fn may_enable_tls(&self, intended: Option<&SettingKey>) -> bool {
         if self.is_in(&LOGIN_SECTIONS) {
-            return mentions_tls(&self.name.to_ascii_lowercase().replace("security", "_"));
+            // A TLS switch may have been indented under a login section by mistake, so only the
+            // section's own "security" and the Content-Security-Policy header are exempt.
+            let exempt = 1 + usize::from(self.normalized.contains("contentsecuritypolicy"));
+            let name = self.name.to_ascii_lowercase();
+            return mentions_tls(&name.replacen("security", "_", exempt));
         }
         let is_ours = intended.is_some_and(|key| key.spec.group == Group::Security);
         self.is_in(&SPRING_SOURCES)
