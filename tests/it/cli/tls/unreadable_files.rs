@@ -44,6 +44,19 @@ fn any_invalid_file_fails_the_reload() {
 }
 
 #[test]
+fn reload_may_replace_the_callers_token() {
+    let broker = Broker::start();
+    // A poll can load the new token before the command arrives, in which case we start over.
+    wait_until("the reload succeeds", TIMEOUT, || {
+        fs::write(broker.path("port.token"), TOKEN).unwrap();
+        wait_until("the token works", TIMEOUT, || broker.run("members"));
+        fs::write(broker.path("port.token"), "51c07ae9d3b8f2640a").unwrap();
+        broker.run("certs reload")
+    });
+    broker.assert_fails("members", &["was rejected"]);
+}
+
+#[test]
 #[ignore = "waits 30 s for reads to count as hung"]
 fn any_hung_file_is_reported() {
     thread::scope(|scope| {
