@@ -57,7 +57,8 @@ impl JoinToken {
     /// Returns a [`TokenError`] if a secret is too short or too long. The error never includes the
     /// secret.
     pub fn new(secret: &str) -> Result<Self, TokenError> {
-        let lines = secret.lines().map(str::trim);
+        // A byte order mark would turn a leading comment into a secret.
+        let lines = secret.trim_start_matches('\u{feff}').lines().map(str::trim);
         let mut lines = lines.filter(|line| !line.is_empty() && !line.starts_with('#'));
         let first = lines.next().unwrap_or_default();
         let second = lines.next();
@@ -135,6 +136,12 @@ mod tests {
     #[test]
     fn token_ignores_surrounding_whitespace() {
         assert_eq!(JoinToken::new(" 12345678\n"), JoinToken::new("12345678"));
+    }
+
+    #[test]
+    fn token_ignores_byte_order_mark() {
+        let token = JoinToken::new("\u{feff}# Generated file\n12345678");
+        assert_eq!(token, JoinToken::new("12345678"));
     }
 
     #[test]
