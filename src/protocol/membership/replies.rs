@@ -212,8 +212,11 @@ impl Membership {
                 metadata.receive(context, links, &mut self.identities, request, &deltas)?;
                 if last {
                     metadata.handle_miss(context, links, request, MissCause::NotInReply);
-                    self.replication_failures
-                        .clear(&request.peer, Exchange::Metadata);
+                    // Small updates that the peer relays don't show that its own get through.
+                    if !metadata.omits_peer(request) {
+                        self.replication_failures
+                            .clear(&request.peer, Exchange::Metadata);
+                    }
                 }
             }
             Progress::Delayed => metadata.handle_miss(context, links, request, MissCause::NoReply),
@@ -273,5 +276,55 @@ impl Membership {
             Progress::Failed(code) => barrier::finish(context, poll, BarrierOutcome::Failed(code)),
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+    use crate::tests::{NOW, add_member, node, record};
+    use crate::wire::frame::Request;
+    use crate::wire::metadata::MetadataDeltaRequest;
+    use phalanx_gossip::member::MetadataDigest;
+
+    #[test]
+    fn relayed_metadata_hides_no_failing_fetch() {
+        let mut node = node(None);
+        let mut peer = record("b", 2, 1);
+        peer.metadata.version = 1;
+        peer.metadata.digest = Some(MetadataDigest([1; 16]));
+        add_member(&mut node, &peer);
+        let link = LinkId::accepted(0);
+        node.links.open_member(NOW, link, &peer.id, peer.generation);
+        for seconds in [0, 30] {
+            node.context.now = NOW + Duration::from_secs(seconds);
+            node.replication_failures
+                .record(&node.context, &peer.id, Exchange::Metadata);
+        }
+
+        for (owner, is_reported) in [("c", true), ("b", false)] {
+            let body = Request::WantMetadata(vec![MetadataDeltaRequest {
+                id: owner.to_owned(),
+                generation: 1,
+                incarnation_min: peer.incarnation,
+                base: 0,
+            }]);
+            let (context, links) = (&mut node.context, &mut node.links);
+            let id =
+                node.requests
+                    .start_on(context, links, link, RequestOwner::Metadata, body.clone());
+            let request = PendingRequest {
+                id,
+                peer: peer.id.clone(),
+                owner: RequestOwner::Metadata,
+                body: body.into(),
+            };
+            let (reply, last) = (Reply::Metadata(Vec::new()), true);
+            node.notify_metadata(&request, Progress::Replied { reply, last, link })
+                .unwrap();
+            assert_eq!(node.replication_failures().contains(&peer.id), is_reported);
+        }
     }
 }
