@@ -70,7 +70,8 @@ impl LoadedPem {
             }),
             Err(error) => {
                 let kind = match error.kind() {
-                    io::ErrorKind::IsADirectory => CertLoadErrorKind::IsDirectory,
+                    // Windows reports opening a directory as a permission error.
+                    _ if file.is_dir() => CertLoadErrorKind::IsDirectory,
                     io::ErrorKind::NotFound => CertLoadErrorKind::MissingFile,
                     _ => CertLoadErrorKind::UnreadableFile(error),
                 };
