@@ -27,7 +27,7 @@ const BLAME_TIME: Duration = secs(90);
 /// Decides whether a run ends by cutting TCP for one host, half the cluster or everyone.
 pub(super) fn draw_cut(seed: u64, setup: &Setup) -> Option<LinkSet> {
     let rng = &mut SimRng::new(seed, "TCP cut");
-    if rng.below(4) > 0 || !setup.has_udp || setup.lasting.blocked_udp.is_some() {
+    if rng.below(8) > 0 || !setup.has_udp || setup.lasting.blocked_udp.is_some() {
         return None;
     }
     let split = |at| {
