@@ -97,7 +97,7 @@ impl TestCa {
     }
 }
 
-fn start() -> Timestamp {
+pub(super) fn start() -> Timestamp {
     NetworkOptions::default().start
 }
 

@@ -923,6 +923,70 @@ fn isolated_canary_loses_its_majority() {
     });
 }
 
+/// n7 resumes from its pause and accepts one certificate just as a reload brings the next.
+#[test]
+#[ignore = "takes seconds without --release"]
+fn reload_during_certificate_switch_keeps_member_trusted() {
+    for_each_seed([30_155], async |network| {
+        let delays = |micros: [u64; 12]| {
+            NodeId::first(12)
+                .zip(micros.map(Duration::from_micros))
+                .collect()
+        };
+        let steps = vec![
+            (
+                Stage::TrustsBoth,
+                delays([
+                    482_440, 258_532, 352_030, 59_554, 0, 354_869, 516_096, 876_989, 184_166,
+                    580_704, 737_861, 95_575,
+                ]),
+            ),
+            (
+                Stage::Reissued,
+                delays([
+                    570_155, 647_639, 283_361, 554_020, 0, 3_678, 342_422, 425_154, 708_688,
+                    403_244, 286_334, 889_411,
+                ]),
+            ),
+            (
+                Stage::NewOnly,
+                delays([
+                    143_584, 789_155, 210_273, 478_886, 0, 458_981, 66_959, 236_980, 314_114,
+                    312_903, 954_400, 677_282,
+                ]),
+            ),
+        ];
+        let setup = Setup {
+            members: 12,
+            voters: 1,
+            security: SharedCertificates(1),
+            has_identity_rule: false,
+            has_udp: false,
+            workload: vec![
+                Broadcast,
+                ContactPoints,
+                DrainAndLeave,
+                FastMetadata,
+                Leave,
+                Renewal,
+                Request,
+                Stream,
+            ],
+            with_initial_metadata: [0, 3, 6, 7, 8, 11].map(NodeId).into(),
+            rollout: Some(Rollout {
+                starts_at: Duration::from_micros(5_991_358),
+                steps,
+            }),
+            has_join_token: true,
+            ..base()
+        };
+        let faults = "[{at: 1s 355ms, for: 19s 918ms, pause: n6}, \
+            {at: 6s 371ms, for: 17s 546ms, pause: n2}, \
+            {at: 11s 207ms, for: 18s 950ms, pause: n7}]";
+        keeps_promises(&run(network, setup, Some(faults)).await?)
+    });
+}
+
 /// Plaintext nodes never read the list, so they behave as if revocation did nothing.
 #[test]
 fn ineffective_revocation_breaks_its_promise() {
