@@ -161,6 +161,9 @@ codes! {
     /// The contact point timed out connecting back to the joining node. Either node may be
     /// overloaded, or packets to the advertised address are being dropped.
     DialBackTimeout = 46 transient,
+    /// The nodes belong to separate clusters that use the same broker id, and merging them would
+    /// stop a live broker.
+    ClustersOverlap = 47 transient,
 }
 
 /// Human-readable formats use the code's name, and binary formats use its number.

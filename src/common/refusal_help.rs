@@ -81,6 +81,13 @@ const fn row(code: RefusalCode) -> (&'static str, &'static str, Option<&'static 
             "give each node a unique nodeId or memberId, or stop the other node",
             None,
         ),
+        RefusalCode::ClustersOverlap => (
+            "two clusters use the same nodeId, so merging them would stop a live broker",
+            "correct the contact points, and give each cluster its own clusterName. If the older \
+             broker is gone, wait for it to be declared dead. If the newer one is, run `phalanx \
+             forget ID` in its cluster",
+            None,
+        ),
         RefusalCode::DialBackFailed => (
             "the contact point cannot reach the joining node's advertised address",
             "open the cluster port in the joining node's firewall, or correct its advertisedHost. \

@@ -6,10 +6,13 @@ use std::time::Duration;
 use super::cluster::{AttackCluster, Security, VICTIM};
 use crate::discovery::JoinReason;
 use crate::sync::pages;
+use crate::wire::origin::ClusterOrigin;
 use phalanx_gossip::member::{ClusterName, Generation, MemberId};
 
 const OLD: usize = 1;
 const NEW: usize = 3;
+/// Both sides of a partition keep the origin that they had before it.
+const ORIGIN: ClusterOrigin = ClusterOrigin([1; 16]);
 
 fn join(cluster: &mut AttackCluster, node: usize, contact: usize) {
     let contact = cluster.addr(contact);
@@ -35,6 +38,7 @@ fn earlier_generation_stops_after_heal() {
         let mut cluster = AttackCluster::new(security);
         for (node, id) in ["a", "twin", "b", "twin"].into_iter().enumerate() {
             cluster.start_as(node, id);
+            cluster.nodes[node].cluster.adopt(ORIGIN);
             cluster.advance(Duration::from_secs(1));
         }
         join(&mut cluster, OLD, 0);

@@ -5,4 +5,5 @@ mod cluster_origin;
 mod concurrent_start;
 mod contact_points;
 mod new_key;
+mod overlapping_ids;
 mod refusal_alert;
