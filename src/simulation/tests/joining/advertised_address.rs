@@ -248,6 +248,23 @@ fn pods_outlast_swapped_answers() {
     });
 }
 
+/// The gaps are timed so that one of them includes a check.
+#[test]
+fn node_keeps_address_that_briefly_disappears() {
+    for_each_site(async |site| {
+        site.add_public_network();
+        let nodes = site.start_pair(Naming::Unnamed, &PRIVATE).await?;
+        wait_until_whole(&nodes, PRIVATE).await?;
+        for _ in 0..4 {
+            site.network.remove_address("n2", ip(PRIVATE[1]));
+            sleep(secs(1)).await;
+            site.network.add_address("n2", ip(PRIVATE[1]));
+            assert_stays_whole(&nodes, PRIVATE, secs(8)).await;
+        }
+        Ok(())
+    });
+}
+
 #[test]
 fn node_returns_to_regained_private_address() {
     for (member, gap) in [(0, 7), (1, 7), (1, 40)] {
