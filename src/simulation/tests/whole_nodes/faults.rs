@@ -169,6 +169,13 @@ impl Faults {
         rules.any(|(span, rule)| covers(span, window) && rule.blocks_all(from, to))
     }
 
+    /// Returns `true` if any pause or network fault ended during `window`.
+    pub(super) fn has_repair(&self, window: &Window) -> bool {
+        let of_members = self.pauses.iter().chain(&self.outages).map(|it| &it.0);
+        let mut spans = self.rules.iter().map(|it| &it.0).chain(of_members);
+        spans.any(|span| window.contains(span.end()))
+    }
+
     /// Returns `true` if the process was paused throughout `window`.
     pub(super) fn is_paused(&self, node: NodeId, window: &Window) -> bool {
         let mut pauses = self.pauses.iter();
