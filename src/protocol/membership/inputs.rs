@@ -178,8 +178,7 @@ impl Membership {
             .and_then(|()| self.links.handle_verified(now, cache, link));
         if let Err(code) = step.and_then(|step| self.advance_handshake(link, step)) {
             let detail = detail.take();
-            let rejection = IdentityRejection { code, detail };
-            self.links.reject(&mut self.context, link, rejection);
+            self.links.reject(&mut self.context, link, code, detail);
         }
         // The handshake reports its own refusal.
         self.identities
