@@ -20,6 +20,8 @@ SETTLE_SECONDS = 2
 # process shows what that patience costs.
 PAUSE_SECONDS = 8
 PAUSES_PER_ROUND = 3
+# Detection varies by seconds with the order of probes, so the median needs many samples.
+SILENT_HOSTS_PER_ROUND = 10
 LOSS_PERCENT = 50
 LOSS_SECONDS = 30
 # Deaths still count for this long after a pause or packet loss, since suspicions outlast their cause.
@@ -76,8 +78,9 @@ class Round:
         for _ in range(3):
             self.change_metadata()
         self.kill()
-        for _ in range(2):
+        for _ in range(SILENT_HOSTS_PER_ROUND):
             self.silence("silent_host", 1)
+        for _ in range(2):
             self.freeze()
         self.silence("lost_rack", rack_size(len(self.members)))
         for member in self._pick(PAUSES_PER_ROUND):
