@@ -1,36 +1,100 @@
-//! Tests that two clusters stay apart for as long as a merge would stop a live broker.
+//! Tests that two clusters stay apart for exactly as long as a merge would stop a live broker.
+
+use std::net::SocketAddr;
+use std::time::Duration;
 
 use tokio::time::sleep;
 
 use crate::tests::{TestResult, secs};
-use crate::{Testbed, for_each_seed};
+use crate::{FaultEffect, Latency, RuleId, Testbed, for_each_seed};
+use phalanx_common::RefusalCode::ClustersOverlap;
+use phalanx_common::RefusalHelp;
 use phalanx_gossip::member::Role;
-use phalanx_node::{Node, NodeBuilder};
+use phalanx_node::{AdminHandle, DEFAULT_PORT, Diagnosis, Node, NodeBuilder};
 use phalanx_test_support::seeds;
 
-/// Returns a node without contact points. All nodes share a key, so any of them may claim any id.
-fn node(network: &Testbed, host: &str, id: &str) -> TestResult<NodeBuilder> {
-    let shared = network.node("shared").config()?.credentials;
-    Ok(network.node(host).member_id(id).configure(|config| {
-        config.credentials = shared;
-        config.contact_points.clear();
-    }))
+const HOSTS: [u8; 8] = [1, 2, 3, 4, 5, 6, 7, 8];
+/// The hosts of the older and the newer set of brokers.
+const OLD: &[u8] = &[1, 2, 3];
+const NEW: &[u8] = &[4, 5, 6];
+/// Long enough for a node to retry its contact points several times.
+const RETRY_TIME: Duration = secs(20);
+const MERGE_TIMEOUT: Duration = secs(60);
+
+struct Site {
+    network: Testbed,
+    has_tls: bool,
 }
 
-async fn cluster(network: &Testbed, name: &str, ids: [&str; 2]) -> TestResult<[Node; 2]> {
-    let [first, second] = ids.map(|id| node(network, &format!("{name}-{id}"), id));
-    let first = first?.start().await?;
-    let second = second?.contact_point(first.addr()).start().await?;
-    sleep(secs(5)).await;
-    Ok([first, second])
+fn with_and_without_tls(test: impl AsyncFn(Site) -> TestResult) {
+    for has_tls in [false, true] {
+        for_each_seed(seeds(1..=10), async |network| {
+            for host in HOSTS {
+                drop(network.node(host));
+            }
+            test(Site { network, has_tls }).await
+        });
+    }
 }
 
-async fn gateway(network: &Testbed, host: &str, contacts: &[&Node]) -> TestResult<Node> {
-    let builder = node(network, host, "gateway")?.role(Role::Gateway);
-    let contacts = contacts.iter().map(|node| node.addr());
-    let gateway = builder.contact_points(contacts).start().await?;
-    sleep(secs(20)).await;
-    Ok(gateway)
+fn addrs(hosts: &[u8]) -> impl Iterator<Item = SocketAddr> {
+    hosts
+        .iter()
+        .map(|host| ([10, 0, 0, *host], DEFAULT_PORT).into())
+}
+
+impl Site {
+    /// All nodes share a key, so any of them may claim any id.
+    fn node(&self, host: u8, id: impl ToString, contacts: &[u8]) -> NodeBuilder {
+        let shared = self.network.node(1).config().unwrap().credentials;
+        let builder = self.network.node(host).configure(|config| {
+            config.credentials = shared.filter(|_| self.has_tls);
+            config.contact_points.clear();
+        });
+        builder
+            .member_id(id.to_string())
+            .contact_points(addrs(contacts))
+    }
+
+    /// Starts brokers numbered from 0 at about the same time.
+    async fn brokers(&self, hosts: &[u8], contacts: &[u8]) -> TestResult<Vec<Node>> {
+        let mut nodes = Vec::new();
+        for (id, host) in hosts.iter().enumerate() {
+            nodes.push(self.node(*host, id, contacts).start().await?);
+            sleep(Duration::from_millis(self.network.random(5))).await;
+        }
+        sleep(secs(5)).await;
+        Ok(nodes)
+    }
+
+    async fn gateway(&self, host: u8, contacts: &[u8]) -> TestResult<Node> {
+        let builder = self.node(host, "gateway", contacts).role(Role::Gateway);
+        let gateway = builder.start().await?;
+        sleep(secs(5)).await;
+        Ok(gateway)
+    }
+
+    fn cut_off(&self, hosts: &[u8]) -> RuleId {
+        let rest: Vec<_> = HOSTS.into_iter().filter(|it| !hosts.contains(it)).collect();
+        self.network.partition(&[hosts, &rest])
+    }
+
+    async fn expect_merge(&self, nodes: impl IntoIterator<Item = &Node>) {
+        let nodes: Vec<_> = nodes.into_iter().cloned().collect();
+        let deadline = self.network.elapsed() + MERGE_TIMEOUT;
+        while !is_whole(&nodes) {
+            assert!(self.network.elapsed() < deadline, "the nodes should merge");
+            sleep(secs(1)).await;
+        }
+    }
+
+    fn logged_refusals(&self) -> Vec<String> {
+        let log = self.network.transcript().to_string();
+        let lines = log
+            .lines()
+            .filter(|it| it.contains(ClustersOverlap.as_str()));
+        lines.map(str::to_owned).collect()
+    }
 }
 
 fn sees(observer: &Node, subject: &Node) -> bool {
@@ -38,51 +102,205 @@ fn sees(observer: &Node, subject: &Node) -> bool {
     member.is_some_and(|member| member.state().is_live() && member.addr() == subject.addr())
 }
 
-fn is_intact([first, second]: &[Node; 2]) -> bool {
-    first.is_ready() && second.is_ready() && sees(first, second) && sees(second, first)
+fn is_whole(nodes: &[Node]) -> bool {
+    let sees_all = |node| nodes.iter().all(|other| sees(node, other));
+    nodes.iter().all(|node| node.is_ready() && sees_all(node))
+}
+
+/// Returns whether `text` names a duplicate id, both of its addresses and the remedy.
+fn explains_overlap(text: &str, ours: &[Node], theirs: &[Node]) -> bool {
+    let is_named = |(ours, theirs): (&Node, &Node)| {
+        let (id, ours, theirs) = (ours.id(), ours.addr(), theirs.addr());
+        text.contains(&format!(
+            "member {id} is listed at {ours} in this cluster and at {theirs}"
+        ))
+    };
+    ours.iter().zip(theirs).any(is_named) && text.contains(RefusalHelp::of(ClustersOverlap).remedy)
 }
 
 #[test]
 fn gateway_listing_both_clusters_stops_no_broker() {
-    for_each_seed(seeds(1..=3), async |network| {
-        let old = cluster(&network, "old", ["0", "1"]).await?;
-        let new = cluster(&network, "new", ["0", "1"]).await?;
-        let gateway = gateway(&network, "gateway", &[&old[0], &new[1]]).await?;
-        assert!(is_intact(&old) && is_intact(&new));
+    with_and_without_tls(async |site| {
+        let old = site.brokers(OLD, OLD).await?;
+        let new = site.brokers(NEW, NEW).await?;
+        let gateway = site.gateway(7, &[OLD[0], NEW[0]]).await?;
+        sleep(RETRY_TIME).await;
+        assert!(is_whole(&old) && is_whole(&new));
         assert_ne!(sees(&old[0], &gateway), sees(&new[0], &gateway));
+        for broker in old.iter().chain(&new) {
+            assert_eq!(Diagnosis::of(broker).problems, []);
+        }
         Ok(())
     });
 }
 
 #[test]
-fn gateway_follows_new_brokers_once_old_ones_are_gone() {
-    for_each_seed(seeds([1]), async |network| {
-        let old = cluster(&network, "old", ["0", "1"]).await?;
-        let new = cluster(&network, "new", ["0", "1"]).await?;
-        let gateway = gateway(&network, "gateway", &[&old[0]]).await?;
-        gateway.set_contact_points([new[0].addr()]).await?;
-        sleep(secs(20)).await;
-        assert!(is_intact(&old) && !sees(&new[0], &gateway));
+fn dns_switch_waits_for_old_brokers() {
+    with_and_without_tls(async |site| {
+        let old = site.brokers(OLD, OLD).await?;
+        let new = site.brokers(NEW, NEW).await?;
+        let publish = |node: &Node| site.network.set_dns("brokers", Some(&[node.addr().ip()]));
+        publish(&old[0]);
+        let gateway = site.gateway(7, &[]).await?;
+        gateway
+            .set_contact_points([format!("brokers:{DEFAULT_PORT}")])
+            .await?;
+        site.expect_merge(old.iter().chain([&gateway])).await;
+
+        publish(&new[0]);
+        sleep(MERGE_TIMEOUT).await;
+        assert!(is_whole(&old) && !sees(&new[0], &gateway));
+        let lines = site.logged_refusals();
+        assert!(
+            lines.iter().any(|it| explains_overlap(it, &old, &new)),
+            "{lines:#?}"
+        );
 
         for broker in &old {
-            broker.abort().await;
+            broker.leave(secs(2)).await;
         }
-        sleep(secs(30)).await;
-        assert!(is_intact(&new) && sees(&new[0], &gateway));
+        site.expect_merge(new.iter().chain([&gateway])).await;
+        Ok(())
+    });
+}
+
+#[test]
+fn rollback_waits_until_tombstones_are_forgotten() {
+    with_and_without_tls(async |site| {
+        let old = site.brokers(OLD, OLD).await?;
+        let new = site.brokers(NEW, NEW).await?;
+        let gateway = site.gateway(7, NEW).await?;
+        for broker in &new {
+            broker.leave(secs(2)).await;
+        }
+        gateway.set_contact_points(addrs(OLD)).await?;
+        sleep(RETRY_TIME).await;
+        assert!(is_whole(&old) && !sees(&old[0], &gateway));
+        let problems = Diagnosis::of(&gateway).problems;
+        let mut texts = problems
+            .iter()
+            .map(|it| format!("{}; {}", it.text, it.remedy));
+        assert!(
+            texts.any(|it| explains_overlap(&it, &new, &old)),
+            "{problems:#?}"
+        );
+
+        for broker in &new {
+            AdminHandle::new(&gateway).forget(broker.id()).await?;
+        }
+        site.expect_merge(old.iter().chain([&gateway])).await;
+        Ok(())
+    });
+}
+
+#[test]
+fn second_release_leaves_first_running() {
+    with_and_without_tls(async |site| {
+        let service = [OLD, NEW].concat();
+        let old = site.brokers(OLD, &service).await?;
+        let _new = site.brokers(NEW, &service).await?;
+        sleep(RETRY_TIME).await;
+        assert!(is_whole(&old));
+        Ok(())
+    });
+}
+
+/// A lone contact point enters a cluster at each stage of a duplicate broker's slow join.
+#[test]
+fn contact_point_rechecks_joiner_after_entering_cluster() {
+    const LATENCY: Duration = Duration::from_millis(100);
+    for round_trips in 0..12 {
+        with_and_without_tls(async |site| {
+            let old = site.brokers(OLD, OLD).await?;
+            let contact = site.gateway(7, &[]).await?;
+            let delay = FaultEffect::Delay(Latency::constant(LATENCY));
+            site.network.add_link_rule(4, 7, None, delay);
+            let duplicate = site.node(4, 0, &[7]).start().await?;
+            sleep(LATENCY * round_trips + LATENCY / 2).await;
+            contact.set_contact_points(addrs(&[1])).await?;
+            sleep(secs(5)).await;
+            assert!(is_whole(&old), "after {round_trips} round trips");
+            assert_ne!(sees(&contact, &old[0]), sees(&contact, &duplicate));
+            Ok(())
+        });
+    }
+}
+
+#[test]
+fn cold_start_and_rolling_move_are_not_refused() {
+    with_and_without_tls(async |site| {
+        let mut nodes = site.brokers(OLD, &HOSTS).await?;
+        nodes.push(site.gateway(7, &HOSTS).await?);
+        for (id, host) in NEW.iter().enumerate() {
+            nodes[id].leave(secs(2)).await;
+            nodes[id] = site.node(*host, id, &HOSTS).start().await?;
+            site.expect_merge(&nodes).await;
+        }
+        assert!(site.logged_refusals().is_empty());
+        Ok(())
+    });
+}
+
+#[test]
+fn gateway_follows_abruptly_replaced_brokers() {
+    with_and_without_tls(async |site| {
+        let _old = site.brokers(OLD, OLD).await?;
+        let gateway = site.gateway(7, OLD).await?;
+        let new = site.brokers(NEW, NEW).await?;
+        site.cut_off(OLD);
+        gateway.set_contact_points(addrs(NEW)).await?;
+        site.expect_merge(new.iter().chain([&gateway])).await;
+        assert!(!site.logged_refusals().is_empty());
+        assert!(!ClustersOverlap.is_permanent(), "retrying has just helped");
+        Ok(())
+    });
+}
+
+/// Two moved brokers have an origin of their own, whereas a single one has none.
+#[test]
+fn survivors_merge_with_moved_brokers() {
+    for moved in [1, 2] {
+        with_and_without_tls(async |site| {
+            let old = site.brokers(OLD, OLD).await?;
+            let new = site.brokers(&NEW[..moved], NEW).await?;
+            site.cut_off(&OLD[..moved]);
+            old[2].set_contact_points(addrs(NEW)).await?;
+            site.expect_merge(new.iter().chain(&old[moved..])).await;
+            Ok(())
+        });
+    }
+}
+
+#[test]
+fn partition_heals_despite_replaced_brokers() {
+    with_and_without_tls(async |site| {
+        let old = site.brokers(OLD, OLD).await?;
+        let gateway = site.gateway(7, OLD).await?;
+        sleep(RETRY_TIME).await;
+        let partition = site.cut_off(&[1, 2, 7]);
+        old[2].wait_until(|live| live.len() == 1).await?;
+        let new = site.brokers(&NEW[..2], &[3]).await?;
+        site.network.remove_rule(partition);
+        site.expect_merge(new.iter().chain([&old[2], &gateway]))
+            .await;
+        assert!(site.logged_refusals().is_empty());
+        let remedy = old[0].stopped().await.remedy();
+        assert!(remedy.is_some_and(|it| it.contains("clusterName")));
         Ok(())
     });
 }
 
 #[test]
 fn duplicate_gateway_does_not_keep_brokers_apart() {
-    for_each_seed(seeds([1]), async |network| {
-        let old = cluster(&network, "old", ["0", "1"]).await?;
-        let new = cluster(&network, "new", ["2", "3"]).await?;
-        let _first = gateway(&network, "first", &[&old[0]]).await?;
-        let _second = gateway(&network, "second", &[&new[0]]).await?;
-        old[0].set_contact_points([new[0].addr()]).await?;
-        sleep(secs(20)).await;
-        assert!(sees(&old[1], &new[1]));
+    with_and_without_tls(async |site| {
+        let partition = site.cut_off(&[3, 8]);
+        let mut brokers = site.brokers(&OLD[..2], OLD).await?;
+        let _first = site.gateway(7, &[1]).await?;
+        brokers.push(site.node(3, 2, &[]).start().await?);
+        let _second = site.gateway(8, &[3]).await?;
+        site.network.remove_rule(partition);
+        site.expect_merge(&brokers).await;
+        assert!(site.logged_refusals().is_empty());
         Ok(())
     });
 }
