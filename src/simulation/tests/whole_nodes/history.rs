@@ -244,6 +244,12 @@ impl Life {
         view.is_some_and(|(_, view)| view.contains(&other.id))
     }
 
+    /// Returns `true` if `other` was in this node's live view for the whole of `window`.
+    pub(super) fn sees_throughout(&self, other: &Self, window: &Window) -> bool {
+        let mut changes = self.views.iter().filter(|(at, _)| window.contains(at));
+        self.sees(other, *window.start()) && changes.all(|(_, view)| view.contains(&other.id))
+    }
+
     /// Returns `true` if this node considered `other` alive or suspect at any time in `window`.
     pub(super) fn lists(&self, other: &Self, window: &Window) -> bool {
         let ends = self.records.iter().skip(1).map(|(at, _)| *at);

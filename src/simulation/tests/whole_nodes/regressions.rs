@@ -1072,6 +1072,35 @@ fn wrong_replication_warnings_break_their_promises() {
 }
 
 #[test]
+fn late_removal_breaks_its_promises() {
+    // With these pauses, the last repair is always recent, so only the weaker limit applies.
+    let pauses = ", {at: 10s, for: 500ms, pause: n4}, {at: 25s, for: 500ms, pause: n4}";
+    for (fault, promise) in [
+        ("isolate: n5", Promise::SilentMemberIsRemoved),
+        ("oneway: {to: n5}", Promise::DeafMemberIsRemoved),
+    ] {
+        for faults in [
+            format!("[{{at: 5s, for: 16s, {fault}}}]"),
+            format!("[{{at: 5s, for: 31s, {fault}}}{pauses}]"),
+        ] {
+            for imitated_bug in [None, Some(Bug::LongSuspicion)] {
+                for_each_seed([1], async |network| {
+                    let setup = Setup {
+                        members: 5,
+                        imitated_bug,
+                        ..base()
+                    };
+                    let broken = run(network, setup, Some(&faults)).await?.verdicts.broken;
+                    let expected = imitated_bug.map(|_| &promise);
+                    assert!(broken.keys().eq(expected), "{faults}: {broken:?}");
+                    Ok(())
+                });
+            }
+        }
+    }
+}
+
+#[test]
 fn fatal_pause_breaks_its_promise() {
     for_each_seed([1], async |network| {
         let setup = Setup {

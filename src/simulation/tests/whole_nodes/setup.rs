@@ -79,6 +79,7 @@ pub(super) struct Setup {
 pub(super) enum Bug {
     EmptyViewAfterStop,
     FalseReplicationWarning,
+    LongSuspicion,
     ReadyAtFirstPeer,
     ShortFailureTimeout,
     SilentReplicationFailure,
