@@ -28,7 +28,7 @@ const LOST_ROUTE_DURATION_MAX: Duration = secs(4);
 /// DNS.
 const DURATIONS_MAX: [Duration; 3] = [secs(5), secs(20), secs(100)];
 /// How long a node takes to notice that its address works again and rejoin with it.
-const REJOIN_TIME: Duration = secs(10);
+const REJOIN_TIME: Duration = secs(14);
 /// The wildcard record's target, which is outside every host's networks.
 const INGRESS: IpAddr = IpAddr::V4(Ipv4Addr::new(203, 0, 113, 7));
 
