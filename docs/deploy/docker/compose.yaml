@@ -16,7 +16,10 @@ x-broker: &broker
 x-environment: &environment
   # This alias resolves to all three brokers, and is looked up again on every join attempt.
   ZEEBE_BROKER_CLUSTER_INITIALCONTACTPOINTS: brokers:26502
+  # Change this for each cluster, since clusters with the same name can merge by accident.
   ZEEBE_BROKER_CLUSTER_CLUSTERNAME: compose
+  # Without the size, a dead broker is only reported for an hour.
+  ZEEBE_BROKER_CLUSTER_CLUSTERSIZE: "3"
   ZEEBE_BROKER_NETWORK_SECURITY_ENABLED: "true"
   ZEEBE_BROKER_NETWORK_SECURITY_REVOKEDCERTIFICATESPATH: /certificates/revoked.txt
   # The management port is reachable from outside the container, so protect it with a token and TLS.

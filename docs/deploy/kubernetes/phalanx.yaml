@@ -61,6 +61,7 @@ spec:
             - name: ZEEBE_BROKER_NETWORK_HOST
               valueFrom:
                 fieldRef: {fieldPath: status.podIP}
+            # Change this for each cluster, since clusters with the same name can merge by accident.
             - {name: ZEEBE_BROKER_CLUSTER_CLUSTERNAME, value: phalanx}
             - {name: ZEEBE_BROKER_CLUSTER_CLUSTERSIZE, value: "3"}
             # Pin the quorum voters, so that scaling can't produce two majorities.

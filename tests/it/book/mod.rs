@@ -4,6 +4,7 @@
 mod api_examples;
 mod commands;
 mod examples;
+mod kubernetes;
 mod leaked_ca;
 mod links;
 mod page;
