@@ -127,8 +127,11 @@ impl AddressFaults {
 
     /// Returns the periods during which each member is allowed to be unreachable.
     ///
-    /// A wrong DNS answer only excuses nodes that have to pick an address while that answer is
-    /// being served. All other nodes must be unaffected.
+    /// * A lost address counts until [`REJOIN_TIME`] after it returns, and losing a temporary
+    ///   replacement counts as another outage of that length.
+    /// * A lost route only gets the extra time on a dual-homed host whose node hadn't met a member.
+    /// * A wildcard DNS answer only excuses nodes that pick an address while it is being served,
+    ///   until [`REJOIN_TIME`] after their name resolves correctly. Other wrong answers excuse nobody.
     pub(super) fn outages(&self, lives: &[Life]) -> Vec<(Window, NodeId)> {
         let mut outages = Vec::new();
         for (window, node, kind) in &self.faults {

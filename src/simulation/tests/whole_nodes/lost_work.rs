@@ -1,4 +1,9 @@
 //! Checks that a leave only reports lost work if the history shows a cause for it.
+//!
+//! The warning may only mention handlers, calls or streams if any were active in the last
+//! [`WIND_DOWN_TIME`] ([`DETECTION_TIME`] if the peer stopped or the link wasn't clean). It may only
+//! mention metadata that changed during the leave, in the [`RECENT_METADATA_TIME`] before it, or
+//! while the node had no clean link.
 
 use std::time::Duration;
 
