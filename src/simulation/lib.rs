@@ -13,7 +13,8 @@
 //! with [`FaultRule`]s.
 //!
 //! Running the same test with the same seed produces a byte-for-byte identical [`Transcript`].
-//! Invariants are checked after every event, and the run stops at the first [`InvariantViolation`].
+//! Invariants are checked during the run, some only periodically, and it stops at the first
+//! [`InvariantViolation`].
 //!
 //! ```
 //! use std::time::Duration;
@@ -80,8 +81,8 @@
 //!
 //! # Mutation tests
 //!
-//! Every invariant and every shipped scenario is tested by injecting a bug that it must detect. To
-//! add a mutation test:
+//! Every invariant and every shipped scenario must detect an injected bug or, for some scenarios, a
+//! change to their setup. To add a mutation test:
 //!
 //! 1. Choose a bug that violates the new invariant before any other. Bugs shared between tests live
 //!    in `tests/fault_injection.rs`. A `FaultHook` intercepts each state machine's inputs and
