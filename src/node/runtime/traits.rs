@@ -19,10 +19,13 @@ use futures_util::future::BoxFuture;
 use rustls::crypto::SecureRandom;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::oneshot;
+use tokio::time::sleep;
 
 use super::SocketOptions;
 use phalanx_common::Timestamp;
 use phalanx_protocol::{Event, QuorumStatus};
+
+const SPAWN_RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// Everything a node needs from the operating system.
 pub trait NodeRuntime: fmt::Debug + Send + Sync {
@@ -145,27 +148,43 @@ pub trait NodeControl: fmt::Debug + Send + Sync {
 impl dyn NodeRuntime + '_ {
     /// Runs blocking work and returns its result, or `None` if it panics or the tokio runtime shuts
     /// down.
+    ///
+    /// Tokio panics if it has no thread for the work. That is retried rather than reported, since a
+    /// failed verification would lock out a healthy member. The work may then run more than once.
     pub(crate) async fn run_blocking<T: Send + 'static>(
         &self,
-        work: impl FnOnce() -> T + Send + 'static,
+        work: impl FnOnce() -> T + Clone + Send + 'static,
     ) -> Option<T> {
-        let (sender, result) = oneshot::channel();
-        self.spawn_blocking(Box::new(move || drop(sender.send(work()))));
-        result.await.ok()
+        loop {
+            let work = work.clone();
+            match catch_unwind(AssertUnwindSafe(|| self.start_blocking(work))) {
+                Ok(result) => return result.await.ok(),
+                Err(_) => sleep(SPAWN_RETRY_DELAY).await,
+            }
+        }
     }
 
     /// Runs blocking work for a caller that can't continue without the result, so any panic is
     /// passed on.
     pub async fn unblock<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> T {
         match self
-            .run_blocking(|| catch_unwind(AssertUnwindSafe(work)))
+            .start_blocking(|| catch_unwind(AssertUnwindSafe(work)))
             .await
         {
-            Some(Ok(result)) => result,
-            Some(Err(panic)) => resume_unwind(panic),
+            Ok(Ok(result)) => result,
+            Ok(Err(panic)) => resume_unwind(panic),
             // The tokio runtime is shutting down, and will drop the caller too.
-            None => pending().await,
+            Err(_) => pending().await,
         }
+    }
+
+    fn start_blocking<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> oneshot::Receiver<T> {
+        let (sender, result) = oneshot::channel();
+        self.spawn_blocking(Box::new(move || drop(sender.send(work()))));
+        result
     }
 }
 
