@@ -13,3 +13,5 @@ mod start_failures;
 mod supervision;
 #[cfg(target_os = "linux")]
 mod systemd;
+#[cfg(target_os = "linux")]
+mod task_limit;

@@ -8,7 +8,6 @@ use std::net::{TcpListener, UdpSocket};
 use std::process::Output;
 
 use phalanx_common::Timestamp;
-use phalanx_test_support::{isolated_command, require, skip};
 use phalanx_trust::{DevCertificates, DevNodeFiles};
 
 use crate::cli::fixture::{BrokerFixture, BrokerSecurity, TIMEOUT, message_count, phalanx};
@@ -276,35 +275,18 @@ fn gateway_startup_error_names_gateway_setting() {
     );
 }
 
-/// Root is exempt from the limit, so when running as root, switch to a user with no other
-/// processes.
 #[test]
 #[cfg(target_os = "linux")]
 fn task_limit_error_names_limit() {
-    let output = |args: &[&str]| isolated_command(args[0]).args(&args[1..]).output();
-    if !require("prlimit") {
+    let Some(user) = super::task_limit::limited_user(61937) else {
         return;
-    }
-    let mut args = vec!["prlimit", "--nproc=3"];
-    if output(&["id", "-u"]).unwrap().stdout == b"0\n" {
-        if !require("setpriv") {
-            return;
-        }
-        // The capability lets that user access the binary.
-        let switch_user = [
-            "setpriv",
-            "--reuid=61937",
-            "--inh-caps=+dac_override",
-            "--ambient-caps=+dac_override",
-        ];
-        let trial = output(&[&switch_user[..], &["true"]].concat());
-        if !trial.unwrap().status.success() {
-            return skip("the permission to switch users");
-        }
-        args.extend(switch_user);
-    }
-    args.extend([env!("CARGO_BIN_EXE_phalanx"), "broker"]);
-    expect_error("3 tasks", &output(&args).unwrap(), 3, ["task limit"]);
+    };
+    let output = phalanx_test_support::isolated_command("prlimit")
+        .arg("--nproc=3")
+        .args(user)
+        .args([env!("CARGO_BIN_EXE_phalanx"), "broker"])
+        .output();
+    expect_error("3 tasks", &output.unwrap(), 3, ["task limit"]);
 }
 
 /// Covers a misspelled variable, TLS enabled without its files, and a missing file.
