@@ -6,7 +6,8 @@ use std::path::Path;
 
 use phalanx_test_support::TestCa;
 use phalanx_trust::DevCertificates;
-use serde_json::Value;
+use rcgen::CertificateParams;
+use serde_json::{Value, json};
 
 use crate::cli::fixture::{
     BrokerFixture, BrokerSecurity, TIMEOUT, alive, replace_files, request, request_with,
@@ -14,6 +15,62 @@ use crate::cli::fixture::{
 };
 use crate::support::{now, wait_until};
 use crate::tls::openssl_recipes::NodeCertFiles;
+
+#[test]
+fn new_chain_above_same_certificate_warns_once() {
+    const WARNING: &str = "next certificate or a restart";
+    const SUCCESS: &str = "the certificate files are loaded";
+    let roots = [TestCa::new("old"), TestCa::new("new")];
+    // Both have the same name and key.
+    let [issuing, reissued] = roots.each_ref().map(|root| root.intermediate("issuing"));
+    let issue = |host: &str| {
+        let params = CertificateParams::new([host.to_owned()]).unwrap();
+        issuing.issue_for_key(&params, b"node")
+    };
+    let (first, second) = (issue("first"), issue("second"));
+    let fixture = BrokerFixture::new(1);
+    let files = NodeCertFiles {
+        chain: fixture.directory().join("node.pem"),
+        key: fixture.directory().join("node.key"),
+        trusted: None,
+    };
+    fs::write(&files.key, &first.key).unwrap();
+    fs::write(&files.chain, &first.chain).unwrap();
+    let mut variables = fixture.variables(0, &BrokerSecurity::Tls(files.clone()), &[0]);
+    variables.push((
+        "ZEEBE_BROKER_NETWORK_SECURITY_RELOADINTERVAL",
+        "100ms".to_owned(),
+    ));
+    let broker = fixture.start_with_env(0, &variables);
+    wait_for_view(&[&broker], &alive(0..1));
+    let mut expected = Vec::new();
+    let unrelated = roots[0].intermediate("unrelated");
+    for (chain, outcome) in [
+        (first.chain.clone() + &roots[0].pem(), SUCCESS),
+        (first.chain.clone() + &unrelated.pem(), SUCCESS),
+        (first.leaf.clone() + &reissued.pem(), WARNING),
+        (first.chain.clone(), SUCCESS),
+        (first.chain.clone() + &reissued.pem(), WARNING),
+        (second.leaf.clone() + &reissued.pem(), SUCCESS),
+    ] {
+        let staged = files.chain.with_extension("new");
+        fs::write(&staged, chain).unwrap();
+        fs::rename(staged, &files.chain).unwrap();
+        expected.push(outcome);
+        // Releasing the replaced files' CAs takes further polls, which must log neither line.
+        wait_until(outcome, TIMEOUT, || {
+            let log = broker.process.stderr();
+            let outcomes: Vec<_> = log
+                .lines()
+                .filter_map(|line| [WARNING, SUCCESS].into_iter().find(|it| line.contains(*it)))
+                .collect();
+            let is_released = broker.get("/certificates")?["previous_anchors"] == json!([]);
+            (outcomes == expected && is_released)
+                .then_some(())
+                .ok_or(log)
+        });
+    }
+}
 
 #[test]
 fn daemon_reloads_certificates_on_request() {
@@ -62,10 +119,7 @@ fn daemon_reloads_certificates_on_request() {
     assert_eq!(view["waiting_for"][0], "1", "{view}");
     let (code, out, err) = reload(&fixture, &["--no-overlap"]);
     assert_eq!((code, out.as_str()), (Some(1), ""));
-    assert!(
-        err.contains("no longer trust any of the 1 members"),
-        "{err}"
-    );
+    assert!(err.contains("no longer trust any other member"), "{err}");
     wait_for_view(&brokers.iter().collect::<Vec<_>>(), &alive(0..2));
     let certificates = brokers[0].get("/certificates").unwrap();
     assert_eq!(certificates["members"][1]["member"], "1");
