@@ -40,6 +40,8 @@ pub(super) fn run(args: &CertCheckArgs) -> CommandResult {
         Some(pem.into()),
         args.target.format,
     );
-    let reports: Vec<PeerCheckView> = client::block_on(request)?;
-    print_peer_checks(&reports, args.target.format, "would accept")
+    client::block_on(async {
+        let reports: Vec<PeerCheckView> = request.await?;
+        print_peer_checks(&reports, &args.target, "would accept").await
+    })
 }

@@ -163,6 +163,30 @@ fn connectivity_check_times_out_on_paused_member() {
     let expected = [("0", "2"), ("1", "2"), ("2", "0"), ("2", "1")];
     let expected = expected.map(|(from, to)| (from, to, "HandshakeTimeout"));
     assert_eq!(failures(&found), expected, "{found:#?}");
+    // Broker 0 can't tell whether 2 reaches 1.
+    assert_eq!(
+        found[5]["detail"],
+        "not tested: 2 did not respond to this node"
+    );
+}
+
+#[test]
+fn cluster_checks_name_skipped_members() {
+    let fixture = BrokerFixture::new(3);
+    let security = fixture.certificates();
+    let brokers = fixture.start_cluster(&security);
+    let chain = files(&security[0]).chain.display().to_string();
+    let mut view = alive(0..3);
+    for (killed, skipped, exit) in [(2, "2 (dead)", 0), (1, "1 (dead), 2 (dead)", 1)] {
+        brokers[killed].signal("KILL");
+        view.insert(killed.to_string(), "dead".to_owned());
+        wait_for_view(&brokers[..killed].iter().collect::<Vec<_>>(), &view);
+        for command in [&["doctor"][..], &["certs", "check", &chain]] {
+            let (code, report, errors) = fixture.run_admin(0, command);
+            assert_eq!(errors, format!("warning: members not checked: {skipped}\n"));
+            assert_eq!(code, Some(exit), "{report}");
+        }
+    }
 }
 
 /// A new certificate is rejected until its CA is trusted, and accepted afterwards.
