@@ -18,7 +18,7 @@ function pairStates({ topology, peerChecks }) {
     const pair = verified.get(JSON.stringify([from.id, to.id]));
     if (!pair) return null;
     if (pair.ok) return ["verifies", "✓", `${from.id} reaches and trusts ${to.id}`];
-    return ["refuses", "!", `${from.id} cannot reach ${to.id}: ${pair.code}${pair.detail ? `: ${pair.detail}` : ""}`];
+    return ["refuses", "!", `${from.id} to ${to.id}: ${pair.code}${pair.detail ? `: ${pair.detail}` : ""}`];
   };
 }
 
@@ -42,7 +42,9 @@ function drawCheckResult({ topology, peerChecks }) {
   const result = troubled.length
     ? `${plural(troubled.length, "member is", "members are")} not alive. Among the rest, ${pairs.length - failed} of ${of} passed`
     : failed ? `${failed} of ${of} failed` : `All ${of} passed`;
-  setText("check-result", `${result} at ${clock(peerChecks.at)}.`);
+  const untested = alive.size * (alive.size - 1) - pairs.length;
+  const caveat = untested > 0 ? ` ${plural(untested, "other pair was", "other pairs were")} not tested.` : "";
+  setText("check-result", `${result} at ${clock(peerChecks.at)}.${caveat}`);
 }
 
 function matrix(members, pairState) {

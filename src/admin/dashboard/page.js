@@ -27,7 +27,7 @@ function drawLink(problem) {
   byId("link").className = locked ? "" : isLost ? "lost" : "live";
   const since = lastResponse ? ` since ${clock(lastResponse)}; showing the last known state` : "";
   setText("link", locked ? "locked" : isLost ? `no response${since} (${problem})` : `as seen by node ${view.topology.observer}${streaming ? "" : "; events are delayed"}`);
-  if (isLost && !lastResponse && !locked) setText("verdict", "The node is not responding");
+  if (isLost && !locked) drawNoResponse();
 }
 
 // Polls never overlap, or a slow response could overwrite a newer view with stale data.
@@ -63,7 +63,10 @@ async function poll() {
 
 function schedulePoll(delay) {
   clearTimeout(next);
-  if (!locked && !document.hidden) next = setTimeout(poll, delay);
+  if (locked) return;
+  // A hidden tab doesn't poll, so a verdict in its title would go stale.
+  if (document.hidden) document.title = "Phalanx";
+  else next = setTimeout(poll, delay);
 }
 
 function handleMessage({ event, data }) {

@@ -14,3 +14,10 @@ function drawSummary({ diagnosis: { summary, alive, expected, problems } }) {
         el("li", { class: SEVERITY[severity], "data-code": code, title: `${code} (${severity})` }, ...sentence(text), " ", el("small", {}, ...sentence(remedy))))
     : [el("li", {}, "No problems detected.")]);
 }
+
+function drawNoResponse() {
+  document.body.dataset.level = SEVERITY.critical;
+  document.title = "(!) No response – Phalanx";
+  setText("verdict", "The node is not responding");
+  draw("attention", null, () => []);
+}

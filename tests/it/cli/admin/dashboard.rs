@@ -316,7 +316,37 @@ fn assert_disconnect_is_shown(page: &BrowserPage, brokers: Vec<BrokerProcess>) {
     drop(brokers);
     page.wait_for("#link", "no response since ");
     page.wait_for("#link", "showing the last known state");
-    page.wait_for("#verdict", "2 of 3 members are alive");
+    page.wait_for("#verdict", "The node is not responding");
+}
+
+#[ignore = "slow; run by `.ci/run book`"]
+#[test]
+fn browser_dashboard_withdraws_outdated_verdicts() {
+    let Some(page) = BrowserPage::open() else {
+        return;
+    };
+    let title = || page.run("return document.title");
+    let fixture = BrokerFixture::new(3);
+    let start = |id| fixture.start(id, &BrokerSecurity::Plain);
+    let brokers = [0, 1].map(start);
+    wait_for_view(&brokers.each_ref(), &alive(0..2));
+    visit(&page, &fixture);
+    page.run("document.getElementById('check-pairs').click()");
+    page.wait_for("#check-result", "All 2 pairs passed");
+    let _latecomer = start(2);
+    page.wait_for("#check-result", "4 other pairs were not tested");
+    page.wait_for("#attention", "No problems detected.");
+
+    brokers[0].process.stop();
+    page.wait_for("#verdict", "The node is not responding");
+    assert_eq!(title(), "(!) No response – Phalanx");
+    assert_eq!(page.text("#attention"), "");
+    brokers[0].signal("CONT");
+    page.wait_for("#attention", "No problems detected.");
+
+    page.run("Object.defineProperty(document, 'hidden', { value: true })");
+    page.run("document.dispatchEvent(new Event('visibilitychange'))");
+    assert_eq!(title(), "Phalanx");
 }
 
 #[ignore = "slow; run by `.ci/run book`"]
