@@ -22,6 +22,7 @@ mod view_matrix;
 mod view_poller;
 
 use std::io::{self, IsTerminal};
+use std::process;
 use std::time::Duration;
 
 use serde_json::{Value, json};
@@ -57,7 +58,7 @@ pub(crate) struct LocalClusterArgs {
     #[arg(long)]
     tls: bool,
     /// Form the cluster, test its TLS, gossip and replication, then shut it down. Exits with 1 if a
-    /// check fails or makes no progress for 15 seconds.
+    /// check fails or makes no progress for 15 seconds. Skips checks that the settings prevent.
     #[arg(long)]
     check: bool,
     /// Give node i port N+10i and management port N+10i+5 (default: 26502+10i and 9600+10i, or
@@ -153,7 +154,7 @@ impl LocalCluster<'_> {
                 self.print(&format!("{}\n", views.to_table()), views.to_json());
                 break took.as_secs_f64();
             };
-            if let Some(exited) = self.exit_errors().pop() {
+            if let Some(exited) = self.exit_errors(|_| true).pop() {
                 return Err(exited);
             }
             progress.record(took, views.alive_counts());
@@ -208,15 +209,15 @@ impl LocalCluster<'_> {
                 node.error(&format!("failed the {name} check: {cause}"))
             });
             // A crash would explain a failure, and the refusal checks can pass despite one.
-            if let Some(error) = self.exit_errors().pop().or(failure) {
+            if let Some(error) = self.exit_errors(|_| true).pop().or(failure) {
                 return Err(error);
             }
         }
         Ok(())
     }
 
-    /// Displays the nodes' views until a signal arrives, standard output is closed or every node
-    /// has exited.
+    /// Displays the nodes' views until a signal arrives, standard output is closed, a node fails or
+    /// every node has exited.
     async fn show(&mut self) -> CommandResult {
         let is_live = self.format == OutputFormat::Human && io::stdout().is_terminal();
         let mut poller = ViewPoller::start(&self.plan);
@@ -240,14 +241,22 @@ impl LocalCluster<'_> {
                 self.print(&human, views.to_json());
                 drawn = human;
             }
-            let mut exited = self.exit_errors();
+            if let Some(failed) = self.exit_errors(is_failure).pop() {
+                return Err(failed);
+            }
+            let mut exited = self.exit_errors(|_| true);
             if exited.len() == self.children.len() {
                 return Err(exited.swap_remove(0));
             }
         }
+        let total = self.children.len();
+        let running = total - self.exit_errors(|_| true).len();
         let left = self.leave(true).await?.as_secs_f64();
+        if let Some(failed) = self.exit_errors(is_failure).pop() {
+            return Err(failed);
+        }
         self.print(
-            &format!("all nodes left in {left:.3} s"),
+            &format!("{running} of {total} nodes left in {left:.3} s"),
             json!({ "left_secs": left }),
         );
         Ok(())
@@ -295,15 +304,16 @@ impl LocalCluster<'_> {
         Ok(start.elapsed())
     }
 
-    /// Returns an error for each node that has exited unexpectedly.
-    fn exit_errors(&mut self) -> Vec<CommandError> {
+    /// Returns an error for each node that has exited with an unexpected status.
+    fn exit_errors(&mut self, is_unexpected: fn(process::ExitStatus) -> bool) -> Vec<CommandError> {
         self.plan
             .nodes
             .iter()
             .zip(&mut self.children)
             .filter_map(|(node, child)| {
                 let status = child.try_wait().ok()??;
-                Some(node.error(&format!("exited unexpectedly ({status})")))
+                is_unexpected(status)
+                    .then(|| node.error(&format!("exited unexpectedly ({status})")))
             })
             .collect()
     }
@@ -376,6 +386,15 @@ impl LocalCluster<'_> {
             tls: self.config.credentials.is_some(),
             udp: self.config.udp,
         }
+    }
+}
+
+/// Returns whether a node failed by itself, as opposed to being stopped or killed by the user.
+fn is_failure(status: process::ExitStatus) -> bool {
+    match status.code() {
+        None | Some(0) => false,
+        // On Windows, a killed process also has an exit code, usually 1 or -1.
+        Some(code) => cfg!(unix) || (2..=4).contains(&code),
     }
 }
 

@@ -209,13 +209,30 @@ fn seconds(figures: &str) -> [f64; 2] {
 }
 
 #[test]
+fn local_ignores_an_unreadable_token_file() {
+    let variables = [("PHALANX_ADMIN_TOKEN_FILE", "/no/such/file".to_owned())];
+    let (code, text, errors) = run(phalanx(&variables).args(["local", "--check", "--nodes", "1"]));
+    assert_eq!(code, Some(0), "{text}{errors}");
+}
+
+#[test]
 fn local_cluster_reports_node_startup_failure() {
+    assert_startup_failure_is_reported(&["local"]);
+    assert_startup_failure_is_reported(&["local", "--check"]);
+}
+
+fn assert_startup_failure_is_reported(args: &[&str]) {
     let base = *free_ports(16).start();
     // Occupy node 1's port.
     let _taken = TcpListener::bind(("127.0.0.1", base + 10)).unwrap();
     let mut command = phalanx(&[]);
-    command.args(["local", "--check", "--nodes", "2", "--base-port"]);
-    let (code, stdout, text) = run(command.arg(base.to_string()));
+    command.args(args);
+    command.args(["--nodes", "2", "--base-port", &base.to_string()]);
+    let directory = tempfile::tempdir().unwrap();
+    let mut local = ChildProcess::spawn("local", &mut command, directory.path());
+    let code = local.wait(TIMEOUT).code();
+    let stdout = String::from_utf8(local.stdout()).unwrap();
+    let text = local.stderr();
     assert_eq!(code, Some(1), "{text}");
     let kept = log_directory(&stdout);
     assert!(
