@@ -21,7 +21,7 @@ pub(crate) fn run(ForgetArgs { id, target }: &ForgetArgs) -> CommandResult {
     client::block_on(async {
         let path = format!("/members/{}/forget", percent_encode(id.as_str()));
         client::probe(&target.admin, Method::POST, &path).await?;
-        let human = format!("removed member {id}; the removal will spread to all reachable nodes");
+        let human = format!("removing member {id} from this node and all nodes it can reach");
         let json = json!({ "forgotten": id.as_str() });
         print_result(target.format, &json, |_| human)
     })

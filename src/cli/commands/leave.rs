@@ -29,13 +29,15 @@ pub(crate) fn run(target: &ClientArgs) -> CommandResult {
             }
         };
         if timeout(STOP_TIMEOUT, gone).await.is_err() {
-            let cause = format!("the node is still running after {STOP_TIMEOUT:?}");
+            let cause = format!("a node still responds at this address after {STOP_TIMEOUT:?}");
             return Err(CommandError::failed(ErrorReport::new(
                 cause,
-                "check its log",
+                "a supervisor may have restarted it, in which case stop the service instead; otherwise, \
+                 check its log",
             )));
         }
-        let json = json!({ "left": true });
-        print_result(target.format, &json, |_| "the node has left".to_owned())
+        // Whether any member heard of the leave can't be seen from here.
+        let json = json!({ "stopped": true });
+        print_result(target.format, &json, |_| "the node has stopped".to_owned())
     })
 }

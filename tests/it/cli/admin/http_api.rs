@@ -41,7 +41,7 @@ fn admin_commands_inspect_and_remove_members() {
     wait_for_view(&[&brokers[0], &brokers[1]], &all_but(0..3, 2, "dead"));
     let (code, out, err) = fixture.run_admin(0, &["forget", "2"]);
     assert_eq!(code, Some(0), "{err}");
-    assert!(out.contains("removed member 2"), "{out}");
+    assert!(out.contains("removing member 2"), "{out}");
     wait_for_view(&[&brokers[0], &brokers[1]], &alive(0..2));
     let recent = brokers[1].get("/events/recent").unwrap().to_string();
     for kind in ["MemberSuspected", "MemberDied", "MemberForgotten"] {
@@ -51,7 +51,7 @@ fn admin_commands_inspect_and_remove_members() {
     wait_for_view(&brokers.iter().collect::<Vec<_>>(), &alive(0..3));
 
     let (code, out, _) = fixture.run_admin(1, &["leave"]);
-    assert_eq!((code, out.as_str()), (Some(0), "the node has left\n"));
+    assert_eq!((code, out.as_str()), (Some(0), "the node has stopped\n"));
     assert_eq!(brokers[1].wait().code(), Some(0));
     wait_for_view(&[&brokers[0]], &all_but(0..3, 1, "left"));
 }
@@ -593,4 +593,8 @@ fn commands_skip_comments_in_tokens() {
         let (code, _, err) = run(phalanx(&[variable, admin]).arg("members"));
         assert_eq!(code, Some(0), "{err}");
     }
+    let missing = ("PHALANX_ADMIN_TOKEN_FILE", "/no/such/file".to_owned());
+    let admin = ("PHALANX_ADMIN", fixture.admin_url(0));
+    let (_, _, err) = run(phalanx(&[missing, admin]).arg("members"));
+    assert!(err.contains("point it at a readable file"), "{err}");
 }
