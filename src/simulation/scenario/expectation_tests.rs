@@ -190,6 +190,18 @@ fn empty_initial_views_meet_no_deadline() {
 }
 
 #[test]
+fn deadline_met_before_fault_is_idle() {
+    for (entry, expected) in [
+        ("within: 60s, views: truth", Idle),
+        ("within: 10s, views: truth", Passes),
+        ("within: 60s, of: 5s, views: truth", Passes),
+        ("within: 60s, seen: {who: n3, as: dead}", Passes),
+    ] {
+        assert_outcome(VOTERS, ISOLATE, "eventually", entry, expected);
+    }
+}
+
+#[test]
 fn no_false_positives_needs_a_live_member() {
     let never_joined = "{at: 0s, link: {loss: 99.99%}}";
     let never_returned = "{at: 10s, isolate: n3, for: 15s}, {at: 24s, link: {loss: 99.9%}}";

@@ -395,6 +395,7 @@ impl LoadedScenario {
                 _ => None,
             });
         let mut recovery_time = Duration::ZERO;
+        let mut failed_probe_time = Duration::ZERO;
         let mut uses_tls = Vec::new();
         for overrides in restarts.map(Some).chain([None]) {
             for (_, member) in node_table.groups() {
@@ -404,7 +405,9 @@ impl LoadedScenario {
                     let line = config.map_or(1, |config| config.0.referenced.line());
                     return Err(invalid(file, (line, message)));
                 }
-                recovery_time = recovery_time.max(time_to_recover(&settings.node.membership));
+                let timers = &settings.node.membership;
+                recovery_time = recovery_time.max(time_to_recover(timers));
+                failed_probe_time = failed_probe_time.max(time_to_fail_probe(timers));
                 uses_tls.push(settings.node.credentials.is_some());
             }
         }
@@ -413,6 +416,7 @@ impl LoadedScenario {
                 &scenario,
                 &node_table,
                 recovery_time,
+                failed_probe_time,
             ));
         }
         let tls = match (uses_tls.contains(&true), uses_tls.contains(&false)) {
@@ -451,13 +455,24 @@ impl LoadedScenario {
     }
 }
 
+/// Caps the waits that are derived from a scenario's timers.
+const SETTLE_TIME_MAX: Duration = Duration::from_secs(86_400);
+
 /// Returns how long a node gets to recover from the last fault. This is a minute with the default
 /// timers, and proportionally more with slower ones.
 fn time_to_recover(config: &SwimConfig) -> Duration {
     let timeouts = config.failure_timeout.saturating_mul(6);
     let probes = config.effective_probe_interval().saturating_mul(60);
-    let minute = Duration::from_secs(60);
-    timeouts.max(probes).clamp(minute, 24 * 60 * minute)
+    timeouts
+        .max(probes)
+        .clamp(Duration::from_secs(60), SETTLE_TIME_MAX)
+}
+
+/// Returns how long an isolated node may spend on each lost member, which is two probe intervals at
+/// the worst local health score.
+fn time_to_fail_probe(config: &SwimConfig) -> Duration {
+    let probe = config.effective_probe_interval().saturating_mul(2);
+    probe.saturating_mul(config.awareness_max.saturating_add(1))
 }
 
 /// Parses YAML, leaving values such as `off` and `007` as written, like a configuration file.

@@ -62,6 +62,27 @@ fn default_expectation_accepts_endless_partition() {
 }
 
 #[test]
+fn default_duration_lets_minority_drop_peers() {
+    for fault in ["isolate: n3", "partition: [n1..n2, rest]", "vanish: not:n3"] {
+        let text = format!("nodes: {{count: 12}}\ntimeline: [{{at: 10s, {fault}}}]");
+        assert_eq!(failure_of(&text), None, "{fault}");
+    }
+}
+
+#[test]
+fn default_duration_grows_only_for_minorities() {
+    for (fault, secs) in [
+        ("crash: n3", 70),
+        ("isolate: n3, for: 20s", 90),
+        ("isolate: n3", 70 + 49 * 8),
+    ] {
+        let text = format!("nodes: {{count: 50}}\ntimeline: [{{at: 10s, {fault}}}]");
+        let duration = parse(&text).unwrap().scenario.duration;
+        assert_eq!(duration.0.as_secs(), secs, "{fault}");
+    }
+}
+
+#[test]
 fn default_expectation_points_out_endless_fault() {
     let failure = failure_of("nodes: {count: 3}\ntimeline: [{at: 5s, pause: n3}]").unwrap();
     assert_eq!(failure.rule.to_string(), "default expectation");

@@ -10,6 +10,7 @@ use super::action::FaultAction;
 use super::expand::{expand_fault, start_each, undo_action};
 use super::planned_fault::PlannedFault;
 use crate::model::rng::SimRng;
+use crate::scenario::SETTLE_TIME_MAX;
 use crate::scenario::spec::chaos::FaultMix;
 use crate::scenario::spec::fault::{FaultSpec, RestartSpec, RollingRestartSpec};
 use crate::scenario::spec::scenario::Scenario;
@@ -104,6 +105,7 @@ impl RunPlan {
         scenario: &Scenario,
         node_table: &NodeTable,
         recovery_time: Duration,
+        failed_probe_time: Duration,
     ) -> Duration {
         // Use the same duration for all seeds. Fault timing varies between seeds by far less than
         // the recovery time. Chaos is the exception, but its end time is known anyway.
@@ -116,6 +118,9 @@ impl RunPlan {
                 _ => None,
             });
         let last_change = chaos_ends.fold(plan.last_change(), Duration::max);
+        let detection_time = failed_probe_time
+            .saturating_mul(plan.losses_per_survivor(node_table))
+            .min(SETTLE_TIME_MAX);
         let expect = &scenario.expect;
         let settle_times = expect.finally.iter().filter_map(|it| it.when.after);
         let deadlines = expect.eventually.iter().filter_map(|it| {
@@ -140,7 +145,24 @@ impl RunPlan {
             .map(|after| last_change + after.0)
             .chain(deadlines)
             .chain(window_ends)
-            .fold(last_change + recovery_time, Duration::max)
+            .fold(last_change + detection_time + recovery_time, Duration::max)
+    }
+
+    /// Returns how many permanently unreachable members each node on the smallest side must detect.
+    fn losses_per_survivor(&self, node_table: &NodeTable) -> u32 {
+        let faults = self.planned_faults.iter();
+        let endless: Vec<_> = faults.filter(|fault| fault.to.is_none()).collect();
+        if endless.is_empty() {
+            return 0;
+        }
+        let nodes = || NodeId::first(node_table.len());
+        let is_lost =
+            |node, peer| node != peer && endless.iter().any(|it| it.separates(node, peer));
+        let lost = nodes()
+            .filter(|node| !endless.iter().any(|fault| fault.stops(*node)))
+            .map(|node| nodes().map(|peer| u32::from(is_lost(node, peer))).sum())
+            .fold(0, u32::max);
+        lost / (node_table.len() - lost)
     }
 
     fn add(

@@ -31,8 +31,8 @@ pub struct Scenario {
     #[serde(default)]
     pub cost: ScenarioCost,
     /// Virtual run time (default: until a minute after the last fault, or longer if an expectation
-    /// requires it). Raising `failureTimeout` or `probeInterval` stretches that minute in
-    /// proportion, up to a day.
+    /// requires it). Slower timers stretch that minute, and a minority that stays cut off gets time
+    /// to drop its peers.
     #[serde(default, skip_serializing_if = "DurationSpec::is_zero")]
     pub duration: DurationSpec,
     /// The nodes to simulate.
