@@ -159,11 +159,14 @@ impl UnknownName {
             (false, remedy)
         } else if !is_switch_set && self.may_enable_tls(intended) {
             let switch = suggestion(&self.source, table::TLS_ENABLED.key(role));
-            let remedy = format!("it might be meant to enable TLS; set {switch} to true or false");
-            match hint {
-                Some(hint) => (true, format!("{remedy}; {hint}")),
-                None => (true, remedy),
-            }
+            let remedy = match hint {
+                Some(hint) if intended.is_some_and(SettingKey::is_tls_switch) => {
+                    format!("{hint} Set it to true or false")
+                }
+                Some(hint) => hint,
+                None => format!("it might be meant to enable TLS; set {switch} to true or false"),
+            };
+            (true, remedy)
         } else {
             (
                 false,
