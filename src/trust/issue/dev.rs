@@ -80,12 +80,13 @@ impl DevCertificates {
     /// Returns an [`IssueError`] if the certificate can't be issued or written. Existing files are
     /// never overwritten.
     pub fn write_node(&self, directory: &Path, name: &str) -> Result<DevNodeFiles, IssueError> {
-        let mut nodes = self.write_nodes(directory, &[name.to_owned()])?;
-        Ok(nodes.pop().expect("one certificate was requested"))
+        write(self.issue(name)?, directory, name)
     }
 
-    /// Like [`DevCertificates::write_node`], but for several nodes. If anything fails, no files are
-    /// left behind.
+    /// Like [`DevCertificates::write_node`], but for `count` nodes numbered from 0. If anything
+    /// fails, no files are left behind.
+    ///
+    /// As with `phalanx certs node`, `node0.pem` is issued to `node-0`.
     ///
     /// # Errors
     ///
@@ -93,12 +94,13 @@ impl DevCertificates {
     pub fn write_nodes(
         &self,
         directory: &Path,
-        names: &[String],
+        count: u16,
     ) -> Result<Vec<DevNodeFiles>, IssueError> {
         let mut files = FileBatch::default();
-        let mut nodes = Vec::with_capacity(names.len());
-        for name in names {
-            nodes.push(add(&mut files, self.issue(name)?, directory, name));
+        let mut nodes = Vec::new();
+        for id in 0..count {
+            let issued = self.issue(&format!("node-{id}"))?;
+            nodes.push(add(&mut files, issued, directory, &format!("node{id}")));
         }
         files.write()?;
         Ok(nodes)
@@ -126,7 +128,14 @@ pub fn write_shared(
     lifetime: Duration,
     now: Timestamp,
 ) -> Result<DevNodeFiles, IssueError> {
-    let issued = self_signed(&request(name, lifetime), now)?;
+    write(self_signed(&request(name, lifetime), now)?, directory, name)
+}
+
+fn write(
+    issued: IssuedCertificate,
+    directory: &Path,
+    name: &str,
+) -> Result<DevNodeFiles, IssueError> {
     let mut files = FileBatch::default();
     let node = add(&mut files, issued, directory, name);
     files.write()?;

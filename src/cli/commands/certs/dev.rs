@@ -55,6 +55,5 @@ fn create_certificates(args: &DevCertsArgs) -> Result<Vec<DevNodeFiles>, IssueEr
     let Some(count) = args.nodes else {
         return Ok(vec![write_shared(directory, "dev", validity, now)?]);
     };
-    let names: Vec<String> = (0..count).map(|id| format!("node{id}")).collect();
-    DevCertificates::with_lifetime(validity, now)?.write_nodes(directory, &names)
+    DevCertificates::with_lifetime(validity, now)?.write_nodes(directory, count)
 }

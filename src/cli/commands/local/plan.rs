@@ -302,21 +302,21 @@ fn make_certificates(
         cannot_start(format!("cannot generate development certificates: {error}"))
     };
     let ca = DevCertificates::new(wall_clock()).map_err(failed)?;
-    let make = |id| {
-        let made = ca
-            .write_node(&certificates(directory), &format!("node{id}"))
-            .map_err(failed)?;
+    let nodes = ca
+        .write_nodes(&certificates(directory), size)
+        .map_err(failed)?;
+    let variables = nodes.iter().map(|made| {
         let text = |path: &Path| path.display().to_string();
-        Ok([
+        [
             (variable(&table::TLS_ENABLED), "true".to_owned()),
             (
                 variable(&table::CERTIFICATE_CHAIN_PATH),
                 text(&made.certificate_chain),
             ),
             (variable(&table::PRIVATE_KEY_PATH), text(&made.private_key)),
-        ])
-    };
-    (0..size).map(make).collect()
+        ]
+    });
+    Ok(variables.collect())
 }
 
 #[cfg(test)]

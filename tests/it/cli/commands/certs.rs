@@ -96,6 +96,14 @@ fn dev_certificates_form_cluster() {
     }
 }
 
+#[test]
+fn dev_certificates_use_default_common_name() {
+    let directory = tempfile::tempdir().unwrap();
+    assert_succeeds(directory.path(), "dev each --nodes 2");
+    let (stdout, _) = assert_succeeds(directory.path(), "inspect each/node1.pem");
+    assert!(stdout.contains("CN=node-1"), "{stdout}");
+}
+
 /// Creates a CA, issues certificates with matching config files, and starts the cluster. The third
 /// broker generates its own private key.
 #[test]
