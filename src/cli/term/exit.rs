@@ -115,7 +115,7 @@ pub(crate) const EXIT_CODES: [(u8, &str); 6] = [
     (0, "success, including a node leaving its cluster"),
     (
         1,
-        "a check or simulation failed, or the node did not respond",
+        "a check or simulation failed, or the node panicked or did not respond",
     ),
     (2, "invalid arguments, configuration or scenario"),
     (

@@ -181,14 +181,14 @@ impl<'a> LimboResults<'a> {
         for ((should_pass, is_accepted), count) in &self.counts {
             let word = |yes: &bool| if *yes { "accepted" } else { "refused" };
             println!(
-                "to be {}, {}: {count}",
+                "should be {}, was {}: {count}",
                 word(should_pass),
                 word(is_accepted)
             );
         }
         let lists = [
-            ("accepted and to be refused", &self.accepted),
-            ("of these critical or high", &self.severe),
+            ("wrongly accepted", &self.accepted),
+            ("of which critical or high", &self.severe),
             ("accepted, and refused by webpki", &self.laxer_than_webpki),
             (
                 "refused, and accepted by webpki",
@@ -200,9 +200,7 @@ impl<'a> LimboResults<'a> {
         }
         let count = self.inapplicable;
         let accepted = &self.inapplicable_accepted;
-        println!(
-            "left out: {count}, of which a node would accept against the suite: {accepted:#?}"
-        );
+        println!("inapplicable: {count}, of which wrongly accepted: {accepted:#?}");
     }
 }
 
