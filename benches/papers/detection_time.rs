@@ -78,7 +78,7 @@ const BENCHMARKS: &[DetectionBenchmark] = &[
         description: "the same with 7 of 10",
         runs: 40,
         measure: |seed| reject(10, 7, seed),
-        limit: Sum(19.0),
+        limit: Sum(0.0),
     },
     DetectionBenchmark {
         name: "noise",

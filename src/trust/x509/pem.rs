@@ -246,6 +246,10 @@ const LINE_LEN: usize = 64;
 
 #[cfg(test)]
 mod tests {
+    use std::sync::mpsc;
+    use std::thread;
+    use std::time::Duration;
+
     use proptest::prelude::*;
 
     use super::*;
@@ -357,7 +361,10 @@ mod tests {
             "-----BEGIN X-----\n-----END X-----\n",
         ] {
             let text = word.repeat((1 << 20) / word.len());
-            let _ = bodies(&text);
+            let (sender, parsed) = mpsc::channel();
+            thread::spawn(move || sender.send(blocks(text.as_bytes()).is_ok()));
+            let outcome = parsed.recv_timeout(Duration::from_secs(30));
+            assert_eq!(outcome, Ok(true), "{word:?}");
         }
     }
 

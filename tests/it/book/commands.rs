@@ -18,12 +18,11 @@ use super::shell::{PortMapping, ShellSession};
 /// The valid reasons for skipping a block.
 ///
 /// `cargo` blocks are covered by `.ci/run`, and `docker` blocks by `tests/scripts/deployment.sh`.
-/// `endless` commands run until interrupted, and `long` commands take minutes. `yours` marks
-/// commands that use the reader's own hosts, files or names.
+/// `long` commands take minutes, and `yours` marks commands that use the reader's own hosts, files
+/// or names.
 const SKIP_REASONS: &[&str] = &[
     "cargo",
     "docker",
-    "endless",
     "kubernetes",
     "long",
     "root",

@@ -2,6 +2,7 @@
 
 use std::fs::{self, File};
 use std::path::PathBuf;
+use std::sync::mpsc;
 use std::thread;
 
 use phalanx_test_support::{TestCa, isolated_command};
@@ -79,8 +80,13 @@ fn broker_terminates_during_hung_reload() {
     let broker = Broker::start();
     broker.replace_with_pipe("broker.yaml");
     broker.process.signal("HUP");
-    // This blocks until the broker has opened the other end.
-    let _writer = File::create(broker.path("broker.yaml")).unwrap();
+    // Opening the pipe blocks until the broker has opened it too.
+    let pipe = broker.path("broker.yaml");
+    let (sender, opened) = mpsc::channel();
+    thread::spawn(move || sender.send(File::create(pipe).unwrap()));
+    let _writer = opened
+        .recv_timeout(TIMEOUT)
+        .expect("the broker should reread its configuration");
     let log = broker.assert_terminates();
     assert!(!log.contains("has been blocked"), "{log}");
 }
