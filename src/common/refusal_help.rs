@@ -83,9 +83,9 @@ const fn row(code: RefusalCode) -> (&'static str, &'static str, Option<&'static 
         ),
         RefusalCode::ClustersOverlap => (
             "two clusters use the same nodeId, so merging them would stop a live broker",
-            "correct the contact points, and give each cluster its own clusterName. If the older \
-             broker is gone, wait for it to be declared dead. If the newer one is, run `phalanx \
-             forget ID` in its cluster",
+            "correct the contact points, and give each cluster its own clusterName. If one of \
+             the two brokers is gone, wait for it to be declared dead, and if the refusal \
+             persists, run `phalanx forget ID` in its cluster",
             None,
         ),
         RefusalCode::DialBackFailed => (
