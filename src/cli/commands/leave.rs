@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use hyper::Method;
+use hyper::{Method, Uri};
 use serde_json::json;
 use tokio::time::{sleep, timeout};
 
@@ -21,23 +21,28 @@ pub(crate) fn run(target: &ClientArgs) -> CommandResult {
         client::probe(&target.admin, Method::POST, "/leave").await?;
         eprintln!("waiting for the node to leave");
         let gone = async {
-            while client::probe(&target.admin, Method::GET, "/health")
-                .await
-                .is_ok()
-            {
+            while may_be_running(&target.admin).await {
                 sleep(POLL_INTERVAL).await;
             }
         };
         if timeout(STOP_TIMEOUT, gone).await.is_err() {
-            let cause = format!("a node still responds at this address after {STOP_TIMEOUT:?}");
+            let cause = format!("could not confirm within {STOP_TIMEOUT:?} that the node stopped");
             return Err(CommandError::failed(ErrorReport::new(
                 cause,
-                "a supervisor may have restarted it, in which case stop the service instead; otherwise, \
-                 check its log",
+                "a supervisor may have restarted it, in which case stop the service instead; \
+                 otherwise, check its log",
             )));
         }
         // Whether any member heard of the leave can't be seen from here.
         let json = json!({ "stopped": true });
         print_result(target.format, &json, |_| "the node has stopped".to_owned())
     })
+}
+
+/// A node that is unhealthy or frozen hasn't stopped yet.
+async fn may_be_running(admin: &Uri) -> bool {
+    match client::probe(admin, Method::GET, "/health").await {
+        Ok(()) => true,
+        Err(error) => error.is_unavailable() || error.is_timeout(),
+    }
 }
