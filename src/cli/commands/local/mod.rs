@@ -391,10 +391,15 @@ impl LocalCluster<'_> {
 
 /// Returns whether a node failed by itself, as opposed to being stopped or killed by the user.
 fn is_failure(status: process::ExitStatus) -> bool {
+    #[cfg(unix)]
+    if let Some(signal) = std::os::unix::process::ExitStatusExt::signal(&status) {
+        // SIGINT, SIGKILL and SIGTERM.
+        return ![2, 9, 15].contains(&signal);
+    }
     match status.code() {
-        None | Some(0) => false,
-        // On Windows, a killed process also has an exit code, usually 1 or -1.
-        Some(code) => cfg!(unix) || (2..=4).contains(&code),
+        // On Windows, this is also how a killed process exits.
+        Some(1) => cfg!(unix),
+        code => matches!(code, Some(2..=4 | 101)),
     }
 }
 

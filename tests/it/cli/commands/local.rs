@@ -209,6 +209,27 @@ fn seconds(figures: &str) -> [f64; 2] {
 }
 
 #[test]
+fn local_reports_a_crashed_node() {
+    let directory = tempfile::tempdir().unwrap();
+    let base = free_ports(16).start().to_string();
+    let mut command = phalanx(&[]);
+    command.args(["local", "--nodes", "2", "--base-port", &base]);
+    command.env("TMPDIR", directory.path());
+    // Any core dump is then removed with the directory.
+    command.current_dir(directory.path());
+    let mut local = ChildProcess::spawn("local", &mut command, directory.path());
+    let pid = wait_until("node 0 is listed", TIMEOUT, || {
+        let text = String::from_utf8(local.stdout()).unwrap();
+        let row = text.lines().nth(1);
+        let pid = row.and_then(|row| row.split_whitespace().nth(1)?.parse().ok());
+        pid.ok_or(text)
+    });
+    assert!(send_signal("ABRT", pid));
+    assert_eq!(local.wait(TIMEOUT).code(), Some(1));
+    assert!(local.stderr().contains("SIGABRT"), "{}", local.stderr());
+}
+
+#[test]
 fn local_ignores_an_unreadable_token_file() {
     let variables = [("PHALANX_ADMIN_TOKEN_FILE", "/no/such/file".to_owned())];
     let (code, text, errors) = run(phalanx(&variables).args(["local", "--check", "--nodes", "1"]));
