@@ -199,6 +199,9 @@ fn deadline_met_before_fault_is_idle() {
     ] {
         assert_outcome(VOTERS, ISOLATE, "eventually", entry, expected);
     }
+    let lossy = format!("{{at: 0s, link: {{loss: 1%}}}}, {ISOLATE}");
+    let entry = "within: 60s, views: truth";
+    assert_outcome(VOTERS, &lossy, "eventually", entry, Idle);
 }
 
 #[test]
