@@ -209,18 +209,20 @@ fn second_release_leaves_first_running() {
 #[test]
 fn contact_point_rechecks_joiner_after_entering_cluster() {
     const LATENCY: Duration = Duration::from_millis(100);
-    for round_trips in 0..12 {
+    for steps in 0..12 {
         with_and_without_tls(async |site| {
             let old = site.brokers(OLD, OLD).await?;
             let contact = site.gateway(7, &[]).await?;
             let delay = FaultEffect::Delay(Latency::constant(LATENCY));
             site.network.add_link_rule(4, 7, None, delay);
             let duplicate = site.node(4, 0, &[7]).start().await?;
-            sleep(LATENCY * round_trips + LATENCY / 2).await;
+            sleep(LATENCY * steps + LATENCY / 2).await;
             contact.set_contact_points(addrs(&[1])).await?;
             sleep(secs(5)).await;
-            assert!(is_whole(&old), "after {round_trips} round trips");
+            assert!(is_whole(&old), "after {steps} steps");
             assert_ne!(sees(&contact, &old[0]), sees(&contact, &duplicate));
+            let has_view = duplicate.member(old[1].id()).is_some();
+            assert!(!has_view, "the duplicate got the view after {steps} steps");
             Ok(())
         });
     }
