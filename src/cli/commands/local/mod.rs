@@ -399,6 +399,7 @@ fn is_failure(status: process::ExitStatus) -> bool {
     match status.code() {
         // On Windows, this is also how a killed process exits.
         Some(1) => cfg!(unix),
+        // Our other error codes, and a panic on the main thread.
         code => matches!(code, Some(2..=4 | 101)),
     }
 }
