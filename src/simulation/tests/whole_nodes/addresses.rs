@@ -11,7 +11,7 @@ use futures_util::future::join_all;
 use tokio::time::sleep;
 
 use super::faults::{Window, overlaps};
-use super::history::Life;
+use super::history::{History, Life};
 use super::setup::pick;
 use super::{CHAOS_DURATION, name, secs};
 use crate::model::rng::SimRng;
@@ -29,6 +29,8 @@ const LOST_ROUTE_DURATION_MAX: Duration = secs(4);
 const DURATIONS_MAX: [Duration; 3] = [secs(5), secs(20), secs(100)];
 /// How long a node takes to notice that its address works again and rejoin with it.
 const REJOIN_TIME: Duration = secs(14);
+/// How long nodes may refuse to merge while they wait to declare a moved broker's old address dead.
+const OVERLAP_TIME: Duration = secs(36);
 /// The wildcard record's target, which is outside every host's networks.
 const INGRESS: IpAddr = IpAddr::V4(Ipv4Addr::new(203, 0, 113, 7));
 
@@ -117,6 +119,14 @@ impl AddressFaults {
     pub(super) fn may_move_nodes(&self, window: &Window) -> bool {
         let mut spans = self.faults.iter().map(|(span, ..)| span);
         spans.any(|span| overlaps(&(*span.start()..=*span.end() + REJOIN_TIME), window))
+    }
+
+    /// Returns the period in which a merge may be refused, if a broker moved before the nodes had
+    /// agreed on an origin. Only a run's first refusal counts, so that a lasting one still fails.
+    pub(super) fn refused_merge(&self, history: &History) -> Option<Window> {
+        let at = history.first_overlap?;
+        self.may_move_nodes(&(at..=at))
+            .then_some(at..=at + OVERLAP_TIME)
     }
 
     /// Returns when the last fault ends.

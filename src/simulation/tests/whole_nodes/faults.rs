@@ -46,6 +46,8 @@ pub(super) struct Faults {
     pub(super) key_conflicts: Vec<(Window, [NodeId; 2])>,
     /// The period in which any member may refuse another's CA, or be backing off after a refusal.
     pub(super) one_step_rollout: Option<Window>,
+    /// The period in which any member may refuse another with `ClustersOverlap`.
+    pub(super) refused_merge: Option<Window>,
 }
 
 impl Faults {
@@ -108,11 +110,11 @@ impl Faults {
 
     /// Like [`Self::is_clean`], but makes no allowance for noticing a UDP firewall.
     pub(super) fn is_clean_for_tcp(&self, one: NodeId, other: NodeId, window: &Window) -> bool {
-        let rollout = self.one_step_rollout.as_ref();
-        self.is_working(one, other, window) && !rollout.is_some_and(|span| overlaps(span, window))
+        let mut refusals = self.one_step_rollout.iter().chain(&self.refused_merge);
+        self.is_working(one, other, window) && !refusals.any(|span| overlaps(span, window))
     }
 
-    /// Like [`Self::is_clean_for_tcp`], but makes no allowance for a rollout either.
+    /// Like [`Self::is_clean_for_tcp`], but makes no allowance for a rollout or a refused merge.
     pub(super) fn is_working(&self, one: NodeId, other: NodeId, window: &Window) -> bool {
         let on_link = self.rules.iter().filter(|(_, rule)| {
             one != other && (rule.links.contains(one, other) || rule.links.contains(other, one))

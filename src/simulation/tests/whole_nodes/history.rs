@@ -68,6 +68,8 @@ pub(super) struct History {
     pub(super) messages: BTreeMap<MessageId, Message>,
     /// The messages that reached a handler.
     pub(super) handled: BTreeSet<MessageId>,
+    /// When a node first refused a join with `ClustersOverlap`.
+    pub(super) first_overlap: Option<Duration>,
 }
 
 /// A payload id and a recipient. Both are needed because a broadcast sends everyone the same

@@ -79,6 +79,9 @@ async fn wait_until_none(
     defect: impl Fn() -> Option<String>,
 ) -> TestResult<()> {
     while let Some(defect) = defect() {
+        let addresses = &cluster.setup.addresses;
+        let refused = addresses.refused_merge(&cluster.history.lock());
+        let deadline = refused.map_or(deadline, |span| deadline.max(*span.end()));
         if cluster.network.elapsed() >= deadline {
             let waited = deadline - cluster.healed_at();
             return Err(format!("{defect}, {waited:?} after the last fault").into());
