@@ -121,8 +121,8 @@ impl AddressFaults {
         spans.any(|span| overlaps(&(*span.start()..=*span.end() + REJOIN_TIME), window))
     }
 
-    /// Returns the period in which a merge may be refused, if a broker moved before the nodes had
-    /// agreed on an origin. Only a run's first refusal counts, so that a lasting one still fails.
+    /// Returns the period in which a merge may be refused, since a fault can move a broker before
+    /// the nodes agree on an origin. Only the first refusal counts, so a lasting one still fails.
     pub(super) fn refused_merge(&self, history: &History) -> Option<Window> {
         let at = history.first_overlap?;
         self.may_move_nodes(&(at..=at))
