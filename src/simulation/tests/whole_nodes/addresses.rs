@@ -29,8 +29,9 @@ const LOST_ROUTE_DURATION_MAX: Duration = secs(4);
 const DURATIONS_MAX: [Duration; 3] = [secs(5), secs(20), secs(100)];
 /// How long a node takes to notice that its address works again and rejoin with it.
 const REJOIN_TIME: Duration = secs(14);
-/// How long nodes may refuse to merge while they wait to declare a moved broker's old address dead.
-const OVERLAP_TIME: Duration = secs(36);
+/// How long a merge may be refused for each member, since the node that must declare the old
+/// generations dead may be isolated.
+const OVERLAP_TIME_PER_MEMBER: Duration = secs(8);
 /// The wildcard record's target, which is outside every host's networks.
 const INGRESS: IpAddr = IpAddr::V4(Ipv4Addr::new(203, 0, 113, 7));
 
@@ -123,10 +124,10 @@ impl AddressFaults {
 
     /// Returns the period in which a merge may be refused, since a fault can move a broker before
     /// the nodes agree on an origin. Only the first refusal counts, so a lasting one still fails.
-    pub(super) fn refused_merge(&self, history: &History) -> Option<Window> {
+    pub(super) fn refused_merge(&self, history: &History, members: u32) -> Option<Window> {
         let at = history.first_overlap?;
         self.may_move_nodes(&(at..=at))
-            .then_some(at..=at + OVERLAP_TIME)
+            .then_some(at..=at + OVERLAP_TIME_PER_MEMBER * members)
     }
 
     /// Returns when the last fault ends.

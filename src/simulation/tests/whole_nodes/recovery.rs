@@ -80,7 +80,7 @@ async fn wait_until_none(
 ) -> TestResult<()> {
     while let Some(defect) = defect() {
         let addresses = &cluster.setup.addresses;
-        let refused = addresses.refused_merge(&cluster.history.lock());
+        let refused = addresses.refused_merge(&cluster.history.lock(), cluster.setup.members);
         let deadline = refused.map_or(deadline, |span| deadline.max(*span.end()));
         if cluster.network.elapsed() >= deadline {
             let waited = deadline - cluster.healed_at();
