@@ -95,6 +95,8 @@ pub(super) struct Life {
     pub(super) leave: Option<Leave>,
     /// The members that the node was connected to when the program called `Node::leave`.
     pub(super) connected_at_leave: BTreeSet<NodeId>,
+    /// The members that the leave gave no time to fetch the node's new certificate.
+    pub(super) unable_to_verify_leave: BTreeSet<NodeId>,
     /// The peers that were up during a completed leave, and when each went down, if it did.
     pub(super) peers_during_leave: BTreeMap<LifeId, Option<Duration>>,
     /// When the node finished announcing its leave.
@@ -205,6 +207,7 @@ impl Life {
             retired_at: NEVER,
             leave: None,
             connected_at_leave: BTreeSet::new(),
+            unable_to_verify_leave: BTreeSet::new(),
             peers_during_leave: BTreeMap::new(),
             left_at: NEVER,
             ended_at: NEVER,

@@ -828,6 +828,34 @@ fn regressions() -> Vec<Regression> {
             },
             faults: "[]",
         },
+        // The checker expected members to verify a leave before they had the node's new certificate.
+        Regression {
+            seed: 71921,
+            setup: Setup {
+                members: 12,
+                voters: 7,
+                security: OwnCertificates,
+                restarts_with_new_key: true,
+                has_names: true,
+                workload: vec![
+                    Broadcast,
+                    DrainAndLeave,
+                    Metadata,
+                    OneWayMessage,
+                    Renewal,
+                    Request,
+                    Stream,
+                ],
+                lasting: LastingFaults {
+                    lost_host: None,
+                    blocked_udp: Some((LinkSet::All, Duration::ZERO..=NEVER)),
+                },
+                with_initial_metadata: [1, 6, 7, 10, 11].map(NodeId).into(),
+                ..base()
+            },
+            faults: "[{at: 3s 45ms, restart: {down: 0s, nodes: n11}}, \
+                      {at: 4s 969ms, for: 9s 970ms, oneway: {to: n12}}]",
+        },
     ]
 }
 

@@ -80,7 +80,8 @@ impl Run<'_> {
                 && !self.faults.is_blackholed(one, &lifetime)
                 && !self.faults.is_blackholed(other, &lifetime);
             let have_met = leaver.sees(peer, leave.at) && peer.has_seen(leaver, leave.at);
-            if have_met && is_connected && is_working {
+            let can_verify = !leaver.unable_to_verify_leave.contains(&other);
+            if have_met && is_connected && is_working && can_verify {
                 let mut deaths = peer.death_events.iter();
                 let death = deaths.find(|(at, dead)| *dead == leaver.id && *at >= left_at);
                 let violation = death.map(|(at, _)| {
