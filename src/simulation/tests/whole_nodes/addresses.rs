@@ -32,6 +32,8 @@ const REJOIN_TIME: Duration = secs(14);
 /// How long a merge may be refused for each member, since the node that must declare the old
 /// generations dead may be isolated.
 const OVERLAP_TIME_PER_MEMBER: Duration = secs(8);
+/// The limit for small clusters, where the last suspicion and the redial dominate.
+const OVERLAP_TIME_MIN: Duration = secs(36);
 /// The wildcard record's target, which is outside every host's networks.
 const INGRESS: IpAddr = IpAddr::V4(Ipv4Addr::new(203, 0, 113, 7));
 
@@ -122,12 +124,13 @@ impl AddressFaults {
         spans.any(|span| overlaps(&(*span.start()..=*span.end() + REJOIN_TIME), window))
     }
 
-    /// Returns the period in which a merge may be refused, since a fault can move a broker before
-    /// the nodes agree on an origin. Only the first refusal counts, so a lasting one still fails.
+    /// Returns the period in which a merge may be refused, since a broker that starts during a
+    /// fault can form its own cluster and then move. Only the first refusal counts, so a lasting one
+    /// still fails.
     pub(super) fn refused_merge(&self, history: &History, members: u32) -> Option<Window> {
         let at = history.first_overlap?;
         self.may_move_nodes(&(at..=at))
-            .then_some(at..=at + OVERLAP_TIME_PER_MEMBER * members)
+            .then_some(at..=at + OVERLAP_TIME_MIN.max(OVERLAP_TIME_PER_MEMBER * members))
     }
 
     /// Returns when the last fault ends.

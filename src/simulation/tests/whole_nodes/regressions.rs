@@ -545,7 +545,7 @@ fn regressions() -> Vec<Regression> {
                       {at: 25s 666ms, for: 2s 327ms, link: {loss: 45%}}, \
                       {at: 30s 691ms, blackhole: n3}]",
         },
-        // A request waited on a dial to a previous generation's address.
+        // The checker didn't allow for a merge that is refused after a broker has moved.
         Regression {
             seed: 8281,
             setup: Setup {
