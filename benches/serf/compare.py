@@ -5,7 +5,7 @@
     sudo benches/serf/compare.py target/dist/phalanx target/serf.deb
 
 Measures the dist build, which is the one that the book deploys. Requires root, two cores, cgroup CPU limits and the
-nftables and iproute2 packages, and takes about 22 minutes. The machine should be otherwise idle. See
+nftables and iproute2 packages, and takes about 23 minutes. The machine should be otherwise idle. See
 docs/explanation/measured-results.md for the method and for where to get Serf's package.
 
 Samples are saved after every round, so a run that fails or is interrupted can be continued with --resume.
