@@ -14,7 +14,7 @@ pub enum AddressStatus {
     /// source address.
     ///
     /// A failed dial-back won't stop the node, since DNS or the routing table may still change.
-    Forwarded,
+    Likely,
     /// The address may be wrong.
     ///
     /// A failed dial-back won't stop the node, but the node won't become ready until a contact

@@ -7,7 +7,7 @@
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
-use phalanx_protocol::AddressStatus::{self, Forwarded, Known, Unverified};
+use phalanx_protocol::AddressStatus::{self, Known, Likely, Unverified};
 
 /// IPv4 and IPv6 prefix lengths for a large pod network.
 pub(super) const NETWORK: (u32, u32) = (14, 48);
@@ -169,7 +169,7 @@ impl Facts {
             .best(self.usable_answers())
             .or_else(|| previous.map(|it| it.ip))?;
         let is_refused = self.refused == Some(ip);
-        let was_trusted = previous.is_some_and(|it| (it.ip, it.status) == (ip, Forwarded));
+        let was_trusted = previous.is_some_and(|it| (it.ip, it.status) == (ip, Likely));
         let is_trusted = !is_refused && (was_trusted || !self.is_starting);
         // An answer within the host's own network is more likely to be the pod's previous address.
         // If a contact point refuses one of the two candidates, try the other.
@@ -177,7 +177,7 @@ impl Facts {
         if near.is_some() && near != self.refused && !is_trusted {
             return None;
         }
-        Some((ip, if is_trusted { Forwarded } else { Unverified }))
+        Some((ip, if is_trusted { Likely } else { Unverified }))
     }
 
     /// Returns the local address that this host uses to reach other nodes.
@@ -257,7 +257,7 @@ impl Facts {
     fn current_forward(&self) -> Option<Choice> {
         let is_forward = |it: &Choice| match it.rule {
             Rule::Guess => true,
-            Rule::Kept | Rule::Name => it.status == Forwarded,
+            Rule::Kept | Rule::Name => it.status == Likely,
             Rule::Literal | Rule::Route | Rule::Nothing => false,
         };
         self.current
@@ -314,7 +314,7 @@ impl Facts {
         } else if !self.has_name() && (self.refused == Some(ip) || ip == self.bound) {
             Known
         } else {
-            Forwarded
+            Likely
         }
     }
 
@@ -322,7 +322,7 @@ impl Facts {
         if self.local.contains(&ip) {
             Known
         } else {
-            Forwarded
+            Likely
         }
     }
 }
@@ -449,7 +449,7 @@ mod tests {
     #[rustfmt::skip]
     fn dns_answer_never_replaces_working_address() {
         const ROUTED: Given = Current(OWN, Unverified, Route);
-        const FORWARD: Given = Current(FAR, Forwarded, Kept);
+        const FORWARD: Given = Current(FAR, Likely, Kept);
         assert_rows(&[
             (&[Named(OWN), Answers(&[INGRESS]), Late], OWN, Known, Kept),
             (&[Named(OWN), Answers(&[]), Late], OWN, Known, Kept),
@@ -459,10 +459,10 @@ mod tests {
             (&[ROUTED, Answers(&[STALE]), Accepted, Late], OWN, Known, Kept),
             (&[Current(OWN, Known, Kept), Answers(&[INGRESS]), Late], OWN, Known, Kept),
             (&[ROUTED, Routes(&[PUBLIC, OWN]), Datagrams], OWN, Known, Kept),
-            (&[ROUTED, Routes(&[PUBLIC, OWN])], OWN, Forwarded, Route),
-            (&[FORWARD, Answers(&[INGRESS]), Datagrams], FAR, Forwarded, Kept),
-            (&[FORWARD, Answers(&[INGRESS]), Hairpin(FAR)], FAR, Forwarded, Kept),
-            (&[FORWARD, Answers(&[])], FAR, Forwarded, Guess),
+            (&[ROUTED, Routes(&[PUBLIC, OWN])], OWN, Likely, Route),
+            (&[FORWARD, Answers(&[INGRESS]), Datagrams], FAR, Likely, Kept),
+            (&[FORWARD, Answers(&[INGRESS]), Hairpin(FAR)], FAR, Likely, Kept),
+            (&[FORWARD, Answers(&[])], FAR, Likely, Guess),
         ]);
     }
 
@@ -475,11 +475,11 @@ mod tests {
             (&[Answers(&[PUBLIC, OWN])], OWN, Known, Name),
             (&[Answers(&[OWN, PUBLIC]), Bound(PUBLIC)], PUBLIC, Known, Name),
             (&[Answers(&[SECOND, PUBLIC]), Named(PUBLIC)], PUBLIC, Known, Name),
-            (&[Answers(&[STALE]), Hairpin(STALE)], STALE, Forwarded, Name),
+            (&[Answers(&[STALE]), Hairpin(STALE)], STALE, Likely, Name),
             (&[Answers(&[PUBLIC]), Named(OWN)], PUBLIC, Known, Name),
             (&[Answers(&[PUBLIC]), ROUTED, Accepted], PUBLIC, Known, Name),
-            (&[Answers(&[FAR]), Hairpin(FAR), ROUTED, Accepted], FAR, Forwarded, Name),
-            (&[Answers(&[OWN]), Current(FAR, Forwarded, Guess), Accepted], OWN, Known, Name),
+            (&[Answers(&[FAR]), Hairpin(FAR), ROUTED, Accepted], FAR, Likely, Name),
+            (&[Answers(&[OWN]), Current(FAR, Likely, Guess), Accepted], OWN, Known, Name),
         ]);
     }
 
@@ -488,9 +488,9 @@ mod tests {
     fn loopback_is_advertised_only_to_loopback_peers() {
         assert_rows(&[
             (&[Answers(&[DEBIAN]), Others(Peers::Loopback)], DEBIAN, Known, Name),
-            (&[Answers(&[DEBIAN])], OWN, Forwarded, Route),
+            (&[Answers(&[DEBIAN])], OWN, Likely, Route),
             (&[Answers(&[DEBIAN, PUBLIC])], PUBLIC, Known, Name),
-            (&[Answers(&[DEBIAN]), Named(DEBIAN), Datagrams], OWN, Forwarded, Route),
+            (&[Answers(&[DEBIAN]), Named(DEBIAN), Datagrams], OWN, Likely, Route),
             (&[Answers(&[DEBIAN]), Bound(OWN), Others(Peers::Unknown)], OWN, Known, Route),
             (&[Answers(&[DEBIAN]), Bound(DEBIAN), Offline], DEBIAN, Unverified, Nothing),
             (&[Bound(DEBIAN), Offline, Others(Peers::Loopback)], DEBIAN, Known, Route),
@@ -503,16 +503,16 @@ mod tests {
     #[test]
     #[rustfmt::skip]
     fn nonlocal_dns_answer_is_only_a_guess() {
-        const FORWARD: Given = Current(FAR, Forwarded, Kept);
+        const FORWARD: Given = Current(FAR, Likely, Kept);
         assert_rows(&[
             (&[Answers(&[FAR])], FAR, Unverified, Guess),
-            (&[Answers(&[FAR]), Late], FAR, Forwarded, Guess),
+            (&[Answers(&[FAR]), Late], FAR, Likely, Guess),
             (&[Answers(&[FAR]), Late, Refused(FAR)], FAR, Unverified, Guess),
-            (&[Answers(&[INGRESS, FAR]), FORWARD], FAR, Forwarded, Guess),
+            (&[Answers(&[INGRESS, FAR]), FORWARD], FAR, Likely, Guess),
             (&[Answers(&[INGRESS]), FORWARD, Accepted], INGRESS, Unverified, Guess),
             (&[Answers(&[STALE])], OWN, Unverified, Route),
             (&[Answers(&[STALE]), Refused(OWN)], STALE, Unverified, Guess),
-            (&[Answers(&[STALE]), Late], STALE, Forwarded, Guess),
+            (&[Answers(&[STALE]), Late], STALE, Likely, Guess),
             (&[Answers(&[STALE]), Late, Refused(STALE)], OWN, Unverified, Route),
             (&[Answers(&[FAR]), Named(PUBLIC), Lost(PUBLIC), Late], OWN, Unverified, Route),
             (&[Answers(&[OWN]), Named(OWN), Lost(OWN), Offline, Late], OWN, Unverified, Nothing),
@@ -525,21 +525,21 @@ mod tests {
         const AT_OWN: Given = Current(OWN, Known, Kept);
         const AT_PUBLIC: Given = Current(PUBLIC, Known, Kept);
         assert_rows(&[
-            (&[], OWN, Forwarded, Route),
+            (&[], OWN, Likely, Route),
             (&[Refused(OWN)], OWN, Known, Route),
-            (&[Current(OWN, Forwarded, Route), Lost(OWN), Offline], OWN, Unverified, Nothing),
-            (&[Answers(&[])], OWN, Forwarded, Route),
-            (&[Answers(&[]), Refused(OWN)], OWN, Forwarded, Route),
-            (&[Answers(&[]), Bound(OWN)], OWN, Forwarded, Route),
+            (&[Current(OWN, Likely, Route), Lost(OWN), Offline], OWN, Unverified, Nothing),
+            (&[Answers(&[])], OWN, Likely, Route),
+            (&[Answers(&[]), Refused(OWN)], OWN, Likely, Route),
+            (&[Answers(&[]), Bound(OWN)], OWN, Likely, Route),
             (&[Offline, AT_OWN], OWN, Known, Kept),
-            (&[Offline, Current(OWN, Forwarded, Route)], OWN, Forwarded, Route),
-            (&[AT_PUBLIC], OWN, Forwarded, Route),
-            (&[AT_PUBLIC, Accepted], OWN, Forwarded, Route),
-            (&[AT_PUBLIC, Datagrams], OWN, Forwarded, Route),
-            (&[Current(PUBLIC, Forwarded, Route), Datagrams], OWN, Forwarded, Route),
+            (&[Offline, Current(OWN, Likely, Route)], OWN, Likely, Route),
+            (&[AT_PUBLIC], OWN, Likely, Route),
+            (&[AT_PUBLIC, Accepted], OWN, Likely, Route),
+            (&[AT_PUBLIC, Datagrams], OWN, Likely, Route),
+            (&[Current(PUBLIC, Likely, Route), Datagrams], OWN, Likely, Route),
             (&[AT_PUBLIC, Routes(&[OWN, PUBLIC])], PUBLIC, Known, Kept),
             (&[AT_OWN, Routes(&[SECOND])], OWN, Known, Kept),
-            (&[AT_OWN, Lost(OWN), Routes(&[SECOND]), Datagrams], SECOND, Forwarded, Route),
+            (&[AT_OWN, Lost(OWN), Routes(&[SECOND]), Datagrams], SECOND, Likely, Route),
             (&[AT_OWN, Lost(OWN), Offline, Datagrams], OWN, Unverified, Nothing),
         ]);
     }
