@@ -213,7 +213,7 @@ mod tests {
             },
             cluster: "test".into(),
             certificate: None,
-            params: SwimConfig::lan(),
+            membership: SwimConfig::lan(),
             handshake_timeout: Duration::from_secs(1),
             dial_back: DialBackPolicy::Any,
             join_retry_refused: false,

@@ -20,7 +20,7 @@ pub struct MembershipOptions {
     /// This node's certificate, or `None` if TLS is disabled.
     pub certificate: Option<LocalCertificate>,
     /// Settings for failure detection, gossip and syncs.
-    pub params: SwimConfig,
+    pub membership: SwimConfig,
     /// How long a handshake may take, and how long a sync may go without progress.
     pub handshake_timeout: Duration,
     /// Whether to verify a joiner's advertised address by dialing it back.

@@ -345,13 +345,13 @@ impl Membership {
                     self.metadata.handle_joined(member.record());
                     self.replication_failures.forget(id);
                 }
-                let is_broadcast = context.options.params.broadcast_updates;
+                let is_broadcast = context.options.membership.broadcast_updates;
                 let source = self.identities.source();
                 self.metadata
                     .update_from(context, &self.links, source, member.id(), is_broadcast);
             }
             SwimEvent::MemberRefuted(member) => {
-                let is_broadcast = context.options.params.broadcast_disputes;
+                let is_broadcast = context.options.membership.broadcast_disputes;
                 let source = self.identities.source();
                 self.metadata
                     .update_from(context, &self.links, source, member.id(), is_broadcast);

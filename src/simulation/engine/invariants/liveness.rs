@@ -80,7 +80,7 @@ fn check_view(
         checked.map_err(|failure| failure.about(*subject))?;
     }
     let swim = membership.swim();
-    let timeout = hosts[observer].options().params.probe_timeout;
+    let timeout = hosts[observer].options().membership.probe_timeout;
     let round_trip = |id: &str| swim.prober().peer_stats(id)?.round_trip;
     let round_trips = swim
         .members()

@@ -188,7 +188,7 @@ fn local_preset_detects_silent_host_within_second() {
         let nodes: Vec<_> = (0..count)
             .map(|number| {
                 let mut options = plain_options(number);
-                options.params = SwimConfig::local();
+                options.membership = SwimConfig::local();
                 network.add_node(options, None, vec![contact.into()])
             })
             .collect();

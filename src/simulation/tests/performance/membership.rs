@@ -76,7 +76,7 @@ const MEASUREMENTS: [PerformanceCheck; 5] = [
     ("the same, after the tombstones have expired", || {
         let forgetful = |number| {
             let mut options = plain_options(number);
-            options.params.tombstone_ttl = secs(60);
+            options.membership.tombstone_ttl = secs(60);
             options
         };
         format_secs(partition_heal_time(2, forgetful))
@@ -261,8 +261,8 @@ fn measure_crash_detection() -> String {
         "crash of one of three detected by both, ten seeds",
         millis(&times),
     );
-    let params = plain_options(0).params;
-    assert!(times[9] <= params.failure_timeout + 3 * params.probe_interval);
+    let config = plain_options(0).membership;
+    assert!(times[9] <= config.failure_timeout + 3 * config.probe_interval);
     assert!(middle <= secs(5));
     format!(
         "both others declare it dead after {} (median of ten seeds)",
@@ -317,7 +317,7 @@ fn pause(seed: u64, pause: Duration) -> (Network, Duration) {
 
 #[test]
 fn short_pause_causes_no_false_death() {
-    let floor = plain_options(0).params.suspicion_floor_or_default();
+    let floor = plain_options(0).membership.suspicion_floor_or_default();
     for seed in seeds(1..=10) {
         let (network, _) = pause(seed, floor - POLL_INTERVAL);
         let died = |change: &&ObservedChange| change.to.state == MemberState::Dead;

@@ -98,7 +98,7 @@ impl SwimGroup {
     fn join(&mut self, setup: SwimExperimentSetup) {
         let number = u32::try_from(self.nodes.len()).expect("the member count should fit in a u32");
         let mut options = plain_options(number);
-        options.params = setup.swim_config();
+        options.membership = setup.swim_config();
         let contact = plain_options(0).local.advertised;
         let node = self.network.add_node(options, None, vec![contact.into()]);
         self.network.start(node);
