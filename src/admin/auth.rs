@@ -29,7 +29,7 @@ use axum::http::uri::Authority;
 use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, Uri};
 use parking_lot::RwLock;
 use phalanx_config::AdminConfig;
-use phalanx_protocol::crypto::JoinToken;
+use phalanx_protocol::crypto::Token;
 use phalanx_trust::ClientHandshakeFailure;
 
 /// Health probe paths, which never require credentials.
@@ -40,7 +40,7 @@ pub(super) const METRICS_PATH: &str = "/metrics";
 /// Authorizes requests by token, client certificate, `Host` and `Origin`.
 #[derive(Debug)]
 pub(super) struct Authorizer {
-    token: RwLock<Option<JoinToken>>,
+    token: RwLock<Option<Token>>,
     policy: AccessPolicy,
     hosts: BTreeSet<String>,
     scheme: &'static str,
@@ -102,7 +102,7 @@ impl Authorizer {
     /// Creates an authorizer that accepts the names in `hosts`, as well as `localhost` and any IP
     /// address.
     pub(super) fn new(
-        token: Option<JoinToken>,
+        token: Option<Token>,
         policy: AccessPolicy,
         hosts: impl IntoIterator<Item = String>,
         is_tls: bool,
@@ -118,7 +118,7 @@ impl Authorizer {
     }
 
     /// Replaces the token that clients must present.
-    pub(super) fn set_token(&self, token: JoinToken) {
+    pub(super) fn set_token(&self, token: Token) {
         *self.token.write() = Some(token);
     }
 
@@ -205,12 +205,12 @@ impl Authorizer {
 
 /// Returns whether the request carries the token. Compares MACs rather than the tokens themselves,
 /// so that the check runs in constant time.
-fn has_bearer_token(token: &JoinToken, headers: &HeaderMap) -> bool {
+fn has_bearer_token(token: &Token, headers: &HeaderMap) -> bool {
     let presented = headers
         .get(AUTHORIZATION)
         .and_then(|value| value.to_str().ok()?.split_once(' '));
     presented.is_some_and(|(scheme, presented)| {
-        let presented = JoinToken::new(presented);
+        let presented = Token::new(presented);
         scheme.eq_ignore_ascii_case("bearer")
             && presented.is_ok_and(|presented| token.verify(b"", &presented.prove(b"")))
     })
@@ -268,12 +268,12 @@ fn authority(uri: &Uri, headers: &HeaderMap) -> Result<Option<Authority>, DenyRe
 mod tests {
     use axum::http::HeaderName;
     use phalanx_config::{AdminTlsConfig, ClientCertConfig};
-    use phalanx_node::JoinTokenSource;
+    use phalanx_node::TokenSource;
     use phalanx_trust::Credentials;
 
     use super::DenyReason::{ForeignHost, ForeignOrigin, NoToken};
     use super::*;
-    use AuthTestSetup::{Named, Open, Public, Token};
+    use AuthTestSetup::{Named, Open, Private, Public};
 
     const TOKEN: &str = "8d6bff1b2c0e4a7f93";
 
@@ -286,7 +286,7 @@ mod tests {
         /// Requires a token for everything except metrics.
         Public,
         /// Requires a token.
-        Token,
+        Private,
     }
 
     type Headers = &'static [(&'static str, &'static str)];
@@ -301,25 +301,25 @@ mod tests {
 
     #[rustfmt::skip]
     const CASES: &[AuthCase] = &[
-        (Token, "GET", "/members", &[("Authorization", "Bearer TOKEN")], Ok(())),
-        (Token, "GET", "/members", &[("Authorization", "bearer TOKEN")], Ok(())),
-        (Token, "GET", "/members", &[("Authorization", "Bearer TOKENx")], Err(NoToken)),
-        (Token, "GET", "/members", &[("Authorization", "Bearer")], Err(NoToken)),
-        (Token, "GET", "/members", &[("Authorization", "TOKEN")], Err(NoToken)),
-        (Token, "GET", "/metrics", &[("Authorization", "Bearer nothing")], Err(NoToken)),
-        (Token, "GET", "/ready", &[("Authorization", "Bearer nothing")], Ok(())),
-        (Token, "GET", "/", &[("Authorization", "Bearer nothing")], Ok(())),
-        (Token, "POST", "/ready", &[], Err(NoToken)),
+        (Private, "GET", "/members", &[("Authorization", "Bearer TOKEN")], Ok(())),
+        (Private, "GET", "/members", &[("Authorization", "bearer TOKEN")], Ok(())),
+        (Private, "GET", "/members", &[("Authorization", "Bearer TOKENx")], Err(NoToken)),
+        (Private, "GET", "/members", &[("Authorization", "Bearer")], Err(NoToken)),
+        (Private, "GET", "/members", &[("Authorization", "TOKEN")], Err(NoToken)),
+        (Private, "GET", "/metrics", &[("Authorization", "Bearer nothing")], Err(NoToken)),
+        (Private, "GET", "/ready", &[("Authorization", "Bearer nothing")], Ok(())),
+        (Private, "GET", "/", &[("Authorization", "Bearer nothing")], Ok(())),
+        (Private, "POST", "/ready", &[], Err(NoToken)),
         (Public, "GET", "/metrics", &[], Ok(())),
         (Public, "POST", "/metrics", &[], Err(NoToken)),
-        (Token, "GET", "/metrics", &[("Host", "any.example"), ("Authorization", "Bearer TOKEN")], Ok(())),
-        (Token, "GET", "/metrics", &[("Host", "any.example")], Err(NoToken)),
+        (Private, "GET", "/metrics", &[("Host", "any.example"), ("Authorization", "Bearer TOKEN")], Ok(())),
+        (Private, "GET", "/metrics", &[("Host", "any.example")], Err(NoToken)),
         (Open, "GET", "/metrics", &[("Host", "any.example")], Err(ForeignHost)),
         (Open, "GET", "/metrics", &[], Ok(())),
-        (Token, "GET", "/members", &[("Host", "any.example"), ("Authorization", "Bearer TOKEN")], Ok(())),
-        (Token, "POST", "/leave", &[("Host", "any.example"), ("Origin", "https://any.example"), ("Authorization", "Bearer TOKEN")], Ok(())),
-        (Token, "GET", "/members", &[("Host", "any.example"), ("Authorization", "Bearer wrong")], Err(ForeignHost)),
-        (Token, "GET", "/", &[("Host", "any.example")], Ok(())),
+        (Private, "GET", "/members", &[("Host", "any.example"), ("Authorization", "Bearer TOKEN")], Ok(())),
+        (Private, "POST", "/leave", &[("Host", "any.example"), ("Origin", "https://any.example"), ("Authorization", "Bearer TOKEN")], Ok(())),
+        (Private, "GET", "/members", &[("Host", "any.example"), ("Authorization", "Bearer wrong")], Err(ForeignHost)),
+        (Private, "GET", "/", &[("Host", "any.example")], Ok(())),
         (Open, "GET", "/", &[("Host", "any.example")], Err(ForeignHost)),
         (Open, "GET", "/members", &[("Host", "any.example"), ("Authorization", "Bearer TOKEN")], Err(ForeignHost)),
         (Public, "GET", "/metrics", &[("Host", "any.example")], Ok(())),
@@ -357,7 +357,7 @@ mod tests {
         let mut tls = AdminTlsConfig::new(Credentials::files("admin.pem", "admin.key"));
         tls.clients = has_client_ca.then_some(clients);
         let mut config = AdminConfig::default();
-        config.token = has_token.then(|| JoinTokenSource::Inline(TOKEN.into()));
+        config.token = has_token.then(|| TokenSource::Inline(TOKEN.into()));
         config.metrics_public = metrics_public;
         config.tls = Some(tls);
         config
@@ -376,7 +376,7 @@ mod tests {
                     [1, 2, 4, 8, 16].map(|bit| bits & bit != 0);
                 let policy =
                     AccessPolicy::new(&admin_config(has_token, has_ca, is_public), api, metrics);
-                let token = has_token.then(|| JoinToken::new(TOKEN).unwrap());
+                let token = has_token.then(|| Token::new(TOKEN).unwrap());
                 let authorizer = Authorizer::new(token, policy, [], true);
                 let mut headers = HeaderMap::new();
                 if sends_token {
@@ -410,8 +410,8 @@ mod tests {
     #[test]
     fn authorizer_checks_token_host_and_origin() {
         for case @ &(server, method, uri, headers, expected) in CASES {
-            let has_token = matches!(server, Token | Public);
-            let token = has_token.then(|| JoinToken::new(TOKEN).unwrap());
+            let has_token = matches!(server, Private | Public);
+            let token = has_token.then(|| Token::new(TOKEN).unwrap());
             let config = admin_config(has_token, false, server == Public);
             let policy = AccessPolicy::new(&config, None, None);
             let is_named = server == Named;

@@ -4,7 +4,7 @@ use std::net::IpAddr;
 use std::path::PathBuf;
 
 use crate::schema::{SettingKey, table};
-use phalanx_node::JoinTokenSource;
+use phalanx_node::TokenSource;
 use phalanx_trust::Credentials;
 
 /// Configuration for the management port.
@@ -21,7 +21,7 @@ pub struct AdminConfig {
     /// rest of the API.
     pub metrics: Option<MetricsPort>,
     /// The bearer token that clients must present, if any.
-    pub token: Option<JoinTokenSource>,
+    pub token: Option<TokenSource>,
     /// Whether metrics can be read without the token.
     pub metrics_public: bool,
     /// Enables TLS 1.3 for all connections. `None` serves plain HTTP.

@@ -14,9 +14,9 @@ use crate::value::parse::format_duration;
 use phalanx_gossip::member::{MemberId, Role};
 use phalanx_gossip::swim::{SwimConfig, SwimConfigError};
 use phalanx_node::transport::Transport;
-use phalanx_node::{JoinTokenSource, NodeConfig};
+use phalanx_node::{NodeConfig, TokenSource};
 use phalanx_protocol::VOTERS_MAX;
-use phalanx_protocol::crypto::JoinToken;
+use phalanx_protocol::crypto::Token;
 use phalanx_trust::{ClientAuth, Secret, TlsConfig};
 
 /// Warns if only the other role has been configured.
@@ -220,7 +220,7 @@ impl<'a> ConfigValidator<'a> {
             let Some(token) = &contact.token else {
                 continue;
             };
-            let token = JoinTokenSource::Inline(token.clone());
+            let token = TokenSource::Inline(token.clone());
             match &node.token {
                 Some(known) if *known == token => {}
                 Some(_) => {
@@ -232,7 +232,7 @@ impl<'a> ConfigValidator<'a> {
                 None => node.token = Some(token),
             }
         }
-        if let Some(JoinTokenSource::Inline(given)) = &node.token
+        if let Some(TokenSource::Inline(given)) = &node.token
             && !token.is_set()
         {
             self.token(contacts, given);
@@ -294,7 +294,7 @@ impl<'a> ConfigValidator<'a> {
     }
 
     fn token(&mut self, setting: &Setting, token: &Secret) {
-        if let Err(cause) = JoinToken::new(token.expose()) {
+        if let Err(cause) = Token::new(token.expose()) {
             let remedy = "generate one with `openssl rand -hex 32`";
             self.error(setting, cause.to_string(), remedy);
         }

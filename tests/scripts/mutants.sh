@@ -20,7 +20,7 @@ admission_files=(
     src/protocol/links/{handshake,local_identity}.rs
     src/protocol/join/{incoming,outgoing}.rs
     src/protocol/datagrams.rs
-    src/protocol/crypto/{join_token,mac,replay}.rs
+    src/protocol/crypto/{mac,replay,token}.rs
     src/protocol/identities/{authorize,records}.rs
     src/trust/verify/*.rs
 )

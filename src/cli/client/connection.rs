@@ -25,8 +25,8 @@ use zeroize::Zeroizing;
 use super::{ClientError, ClientErrorKind, WRONG_PORT_HELP};
 use crate::term::error::ErrorReport;
 use crate::term::output::one_line;
-use phalanx_node::JoinTokenSource;
-use phalanx_protocol::crypto::JoinToken;
+use phalanx_node::TokenSource;
+use phalanx_protocol::crypto::Token;
 use phalanx_trust::read_certificates;
 
 const TOKEN_VAR: &str = "PHALANX_ADMIN_TOKEN";
@@ -147,9 +147,9 @@ async fn http_handshake(
 pub(super) fn token() -> Result<Option<(&'static str, HeaderValue)>, ClientErrorKind> {
     let (variable, token) = match (env::var(TOKEN_VAR), env::var_os(TOKEN_FILE_VAR)) {
         // An unusable value is sent as an empty token, since the node may not need one.
-        (Ok(text), _) => (TOKEN_VAR, JoinToken::new(&Zeroizing::new(text)).ok()),
+        (Ok(text), _) => (TOKEN_VAR, Token::new(&Zeroizing::new(text)).ok()),
         (Err(_), Some(file)) => {
-            let token = JoinTokenSource::File(file.into()).read().map_err(|error| {
+            let token = TokenSource::File(file.into()).read().map_err(|error| {
                 ClientErrorKind::InvalidRequest(ErrorReport::new(
                     format!("{TOKEN_FILE_VAR}: {}", one_line(&error)),
                     "point it at a readable file that contains the node's management token",
@@ -159,7 +159,7 @@ pub(super) fn token() -> Result<Option<(&'static str, HeaderValue)>, ClientError
         }
         (Err(_), None) => return Ok(None),
     };
-    let secret = token.iter().flat_map(JoinToken::expose).next();
+    let secret = token.iter().flat_map(Token::expose).next();
     let value = [b"Bearer ", secret.unwrap_or_default()].concat();
     let mut header = HeaderValue::from_bytes(&value).map_err(|_| {
         ClientErrorKind::InvalidRequest(

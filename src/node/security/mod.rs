@@ -1,5 +1,5 @@
 //! Manages a running node's credentials: certificate rotation, expiry warnings and the join token.
 
 pub(crate) mod expiry;
-pub(crate) mod join_token;
 pub mod rotation;
+pub(crate) mod token;

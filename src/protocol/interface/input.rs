@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 
-use crate::crypto::JoinToken;
+use crate::crypto::Token;
 use phalanx_common::{RefusalCode, WallClock};
 
 /// How confident the driver is that the advertised address is correct.
@@ -30,7 +30,7 @@ pub enum EnvironmentChange {
     /// and rejoins the cluster.
     AdvertisedAddr(SocketAddr, AddressStatus),
     /// Replaces the join token for future joins, both incoming and outgoing.
-    JoinToken(JoinToken),
+    JoinToken(Token),
     /// Starts tracking quorum on the application's behalf. Voters always track quorum, so they
     /// don't need this.
     QuorumNeeded,

@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use crate::crypto::JoinToken;
+use crate::crypto::Token;
 use crate::interface::ContactPoint;
 use phalanx_common::Timestamp;
 use phalanx_gossip::member::{ClusterName, MemberId, Metadata, Role};
@@ -45,7 +45,7 @@ pub struct MembershipOptions {
     /// stepped. Expiry is detected regardless of this setting.
     pub trust_age_max: Option<Duration>,
     /// An optional shared secret that both sides of a join must know.
-    pub token: Option<JoinToken>,
+    pub token: Option<Token>,
     /// The members that count towards quorum, whether or not they are running. At most
     /// [`VOTERS_MAX`](crate::VOTERS_MAX) are allowed.
     pub voters: Vec<MemberId>,

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use phalanx::admin::{AdminConfig, AdminServer};
-use phalanx::options::JoinTokenSource;
+use phalanx::options::TokenSource;
 use phalanx::simulation::for_each_seed;
 use phalanx::testing::wait_converged;
 use phalanx::{Node, StopReason};
@@ -35,7 +35,7 @@ async fn start(fixture: &NodeFixture, token: Option<PathBuf>) -> (Node, Arc<Faul
     fixture.issue("1");
     let runtime = FaultyRuntime::new(fixture.runtime("1"));
     let builder = fixture.builder("1").runtime(runtime.clone());
-    let builder = builder.configure(|config| config.token = token.map(JoinTokenSource::File));
+    let builder = builder.configure(|config| config.token = token.map(TokenSource::File));
     let node = builder.start().await.unwrap();
     node.ready().await.unwrap();
     (node, runtime)
@@ -120,7 +120,7 @@ async fn management_reloader_panic_stops_the_node(fixture: NodeFixture) {
     let (node, runtime) = start(&fixture, None).await;
     let mut config = AdminConfig::default();
     config.port = Some(0);
-    config.token = Some(JoinTokenSource::File(write_token(&fixture)));
+    config.token = Some(TokenSource::File(write_token(&fixture)));
     let admin = AdminServer::bind(&config).await.unwrap();
     tokio::spawn(admin.serve(node.clone(), node.events()));
     runtime.inject(Fault::WorkPanics);

@@ -2,7 +2,7 @@
 
 use super::harness::{AdmissionNetwork, generation, options};
 use super::*;
-use crate::crypto::JoinToken;
+use crate::crypto::Token;
 
 const TOKEN: &str = "correct horse battery staple";
 
@@ -11,7 +11,7 @@ fn world(tls: bool, tokens: [Option<&str>; 2]) -> AdmissionNetwork {
         .iter()
         .enumerate()
         .map(|(n, token)| MembershipOptions {
-            token: token.map(|token| JoinToken::new(token).unwrap()),
+            token: token.map(|token| Token::new(token).unwrap()),
             ..options(n, tls)
         });
     AdmissionNetwork::new(options.collect())

@@ -1,7 +1,7 @@
-//! A cluster-wide shared secret that acts as a second factor for joining.
+//! Shared secrets, which serve as a second factor for joining and protect the management port.
 //!
-//! The token itself is never sent. Instead, each side proves that it knows the token by computing
-//! an HMAC-SHA-256 over a statement. The statement identifies the connection and the side making
+//! A join token is never sent. Instead, each side proves that it knows the token by computing an
+//! HMAC-SHA-256 over a statement. The statement identifies the connection and the side making
 //! the proof, which keeps the proof from being replayed elsewhere. See "Joining" in
 //! `docs/reference/protocol.md`.
 
@@ -16,7 +16,7 @@ pub const TOKEN_LEN_MIN: usize = 8;
 /// Maximum token length in bytes.
 pub const TOKEN_LEN_MAX: usize = 1_024;
 
-/// A shared secret that nodes must know in order to join a cluster.
+/// A shared secret, such as the join token or the management token.
 ///
 /// To allow rotation, a token can hold two secrets. The node then uses the first for its own
 /// proofs, but accepts either from peers.
@@ -24,9 +24,9 @@ pub const TOKEN_LEN_MAX: usize = 1_024;
 /// Secrets are omitted from `Debug` output. They are shared between clones and zeroized when the
 /// last clone is dropped.
 #[derive(Clone, PartialEq, Eq)]
-pub struct JoinToken(Arc<[Zeroizing<Vec<u8>>]>);
+pub struct Token(Arc<[Zeroizing<Vec<u8>>]>);
 
-/// Error returned when a join token is invalid.
+/// Error returned when a token is invalid.
 #[derive(Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum TokenError {
@@ -48,7 +48,7 @@ pub enum TokenError {
 
 phalanx_common::debug_as_text! { TokenError; }
 
-impl JoinToken {
+impl Token {
     /// Parses one or two secrets, one per line. Blank lines, lines starting with `#` and
     /// surrounding whitespace are ignored, as is anything after the second secret.
     ///
@@ -100,9 +100,9 @@ fn key(secret: &[u8]) -> hmac::Key {
     hmac::Key::new(hmac::HMAC_SHA256, secret)
 }
 
-impl fmt::Debug for JoinToken {
+impl fmt::Debug for Token {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("JoinToken(..)")
+        f.write_str("Token(..)")
     }
 }
 
@@ -112,36 +112,35 @@ mod tests {
 
     #[test]
     fn join_token_proof_fails_for_other_token_or_message() {
-        let token = JoinToken::new("correct horse battery").unwrap();
+        let token = Token::new("correct horse battery").unwrap();
         let proof = token.prove(b"statement");
         assert!(token.verify(b"statement", &proof));
         assert!(!token.verify(b"another", &proof));
-        let other = JoinToken::new("correct horse batterz").unwrap();
+        let other = Token::new("correct horse batterz").unwrap();
         assert!(!other.verify(b"statement", &proof));
     }
 
     #[test]
     fn join_token_list_signs_with_first_and_accepts_all() {
-        let [old, new] =
-            ["the old secret", "the new secret"].map(|one| JoinToken::new(one).unwrap());
-        let both = JoinToken::new("the new secret\n\n# no secret\nthe old secret\n").unwrap();
-        let proves = |one: &JoinToken, to: &JoinToken| to.verify(b"x", &one.prove(b"x"));
+        let [old, new] = ["the old secret", "the new secret"].map(|one| Token::new(one).unwrap());
+        let both = Token::new("the new secret\n\n# no secret\nthe old secret\n").unwrap();
+        let proves = |one: &Token, to: &Token| to.verify(b"x", &one.prove(b"x"));
         assert!(proves(&old, &both) && proves(&new, &both));
         assert!(proves(&both, &new) && !proves(&both, &old));
-        assert_eq!(JoinToken::new("the old secret\n# no secret"), Ok(old));
-        let short = JoinToken::new("the old secret\nshort");
+        assert_eq!(Token::new("the old secret\n# no secret"), Ok(old));
+        let short = Token::new("the old secret\nshort");
         assert_eq!(short, Err(TokenError::TooShort { len: 5 }));
     }
 
     #[test]
     fn token_ignores_surrounding_whitespace() {
-        assert_eq!(JoinToken::new(" 12345678\n"), JoinToken::new("12345678"));
+        assert_eq!(Token::new(" 12345678\n"), Token::new("12345678"));
     }
 
     #[test]
     fn token_ignores_byte_order_mark() {
-        let token = JoinToken::new("\u{feff}# Generated file\n12345678");
-        assert_eq!(token, JoinToken::new("12345678"));
+        let token = Token::new("\u{feff}# Generated file\n12345678");
+        assert_eq!(token, Token::new("12345678"));
     }
 
     #[test]
@@ -152,22 +151,22 @@ mod tests {
             ("x".repeat(1_025), TokenError::TooLong { len: 1_025 }),
         ];
         for (secret, expected) in rows {
-            assert_eq!(JoinToken::new(&secret), Err(expected));
+            assert_eq!(Token::new(&secret), Err(expected));
         }
-        assert!(JoinToken::new(&"x".repeat(TOKEN_LEN_MAX)).is_ok());
+        assert!(Token::new(&"x".repeat(TOKEN_LEN_MAX)).is_ok());
     }
 
     #[test]
     fn token_debug_output_hides_secret() {
-        let token = JoinToken::new("correct horse battery").unwrap();
-        assert_eq!(format!("{token:?}"), "JoinToken(..)");
+        let token = Token::new("correct horse battery").unwrap();
+        assert_eq!(format!("{token:?}"), "Token(..)");
     }
 
     #[test]
     fn leading_comment_is_not_a_secret() {
-        let commented = JoinToken::new("# the cluster's join token\nthe real secret\n");
-        assert_eq!(commented, JoinToken::new("the real secret"));
-        let comment_only = JoinToken::new("# the cluster's join token");
+        let commented = Token::new("# the cluster's join token\nthe real secret\n");
+        assert_eq!(commented, Token::new("the real secret"));
+        let comment_only = Token::new("# the cluster's join token");
         assert_eq!(comment_only, Err(TokenError::TooShort { len: 0 }));
     }
 }

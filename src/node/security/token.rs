@@ -1,4 +1,4 @@
-//! Loads and checks the join token, taking care never to print it.
+//! Loads and checks the join and management tokens, taking care never to print them.
 
 use std::collections::BTreeSet;
 use std::error::Error;
@@ -9,7 +9,7 @@ use std::path::PathBuf;
 use zeroize::Zeroizing;
 
 use crate::runtime::traits::NodeRuntime;
-use phalanx_protocol::crypto::{JoinToken, TOKEN_LEN_MAX};
+use phalanx_protocol::crypto::{TOKEN_LEN_MAX, Token};
 use phalanx_trust::Secret;
 
 /// The maximum size of a token file in bytes, enough for two tokens and some comments.
@@ -34,10 +34,10 @@ const WEAK_WORDS: [&str; 12] = [
     "zeebe",
 ];
 
-/// Where the join token comes from.
+/// Where a join token or management token comes from.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
-pub enum JoinTokenSource {
+pub enum TokenSource {
     /// A file of up to 4 KiB containing the token. Blank lines and lines starting with `#` are
     /// ignored.
     ///
@@ -48,7 +48,7 @@ pub enum JoinTokenSource {
     Inline(Secret),
 }
 
-/// Error returned when the join token can't be loaded. It never includes the token itself.
+/// Error returned when a token can't be loaded. It never includes the token itself.
 #[derive(thiserror::Error)]
 #[non_exhaustive]
 pub enum TokenLoadError {
@@ -92,7 +92,7 @@ impl TokenLoadError {
 
 phalanx_common::debug_as_text! { TokenLoadError, remedy; }
 
-impl JoinTokenSource {
+impl TokenSource {
     /// Reads the token, adding to `warnings` if it is easy to guess.
     #[doc(hidden)]
     pub async fn load(
@@ -100,7 +100,7 @@ impl JoinTokenSource {
         runtime: &dyn NodeRuntime,
         name: &str,
         warnings: &mut Vec<String>,
-    ) -> Result<JoinToken, TokenLoadError> {
+    ) -> Result<Token, TokenLoadError> {
         let source = self.clone();
         let token = runtime.unblock(move || source.read()).await?;
         if let Some(weakness) = token.expose().find_map(weakness) {
@@ -113,12 +113,12 @@ impl JoinTokenSource {
 
     /// Reads the token, blocking if it is in a file.
     #[doc(hidden)]
-    pub fn read(&self) -> Result<JoinToken, TokenLoadError> {
+    pub fn read(&self) -> Result<Token, TokenLoadError> {
         let (text, file) = match self {
             Self::Inline(secret) => (Zeroizing::new(secret.expose().to_owned()), None),
             Self::File(file) => (read(file)?, Some(file.clone())),
         };
-        JoinToken::new(&text).map_err(|error| TokenLoadError::Unusable {
+        Token::new(&text).map_err(|error| TokenLoadError::Unusable {
             file,
             source: error.into(),
         })
@@ -131,8 +131,8 @@ impl JoinTokenSource {
     #[doc(hidden)]
     pub fn reloader(
         self,
-        mut current: JoinToken,
-        apply: impl Fn(JoinToken),
+        mut current: Token,
+        apply: impl Fn(Token),
     ) -> Option<impl FnMut() -> Result<bool, TokenLoadError>> {
         // The file may briefly be missing while it is being replaced.
         let can_change = matches!(&self, Self::File(file) if file.is_file() || !file.exists());
@@ -156,8 +156,8 @@ impl JoinTokenSource {
 ///
 /// The current token isn't enough to compare with, because a file may lose its second line first
 /// and then get half of that line back.
-fn check_complete(token: JoinToken, accepted: &[JoinToken]) -> Result<JoinToken, TokenLoadError> {
-    let known = || accepted.iter().flat_map(JoinToken::expose);
+fn check_complete(token: Token, accepted: &[Token]) -> Result<Token, TokenLoadError> {
+    let known = || accepted.iter().flat_map(Token::expose);
     let is_truncated = |secret: &[u8]| {
         known().all(|known| known != secret) && known().any(|known| known.starts_with(secret))
     };
@@ -228,19 +228,19 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join("token");
         std::fs::write(&file, "8d6bff1b2c0e4a7f93\r\n# a note\n").unwrap();
-        let token = JoinTokenSource::File(file).read().unwrap();
-        assert_eq!(token, JoinToken::new("8d6bff1b2c0e4a7f93").unwrap());
+        let token = TokenSource::File(file).read().unwrap();
+        assert_eq!(token, Token::new("8d6bff1b2c0e4a7f93").unwrap());
     }
 
     #[test]
     fn oversized_file_is_rejected() {
         let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join("token");
-        let source = JoinTokenSource::File(file.clone());
+        let source = TokenSource::File(file.clone());
         let token = "\n8d6bff1b2c0e4a7f93";
         let text = "#".repeat(FILE_LEN_MAX - token.len()) + token;
         std::fs::write(&file, &text).unwrap();
-        assert_eq!(source.read().unwrap(), JoinToken::new(token).unwrap());
+        assert_eq!(source.read().unwrap(), Token::new(token).unwrap());
 
         // Stopping at the limit would leave a valid but shorter token.
         std::fs::write(&file, format!("#{text}")).unwrap();
@@ -252,8 +252,8 @@ mod tests {
     fn reloader_survives_missing_file() {
         let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join("token");
-        let old = JoinToken::new("8d6bff1b2c0e4a7f93").unwrap();
-        let source = JoinTokenSource::File(file.clone());
+        let old = Token::new("8d6bff1b2c0e4a7f93").unwrap();
+        let source = TokenSource::File(file.clone());
         let mut reload = source.reloader(old, drop).unwrap();
         assert!(reload().is_err());
         std::fs::write(file, "51c07ae9d3b8f2640a").unwrap();
@@ -263,7 +263,7 @@ mod tests {
 
     #[test]
     fn only_new_prefixes_count_as_truncated() {
-        let token = |text| JoinToken::new(text).unwrap();
+        let token = |text| Token::new(text).unwrap();
         let accepted = [token("8d6bff1b2c\n8d6bff1b2c0e4a"), token("51c07ae9d3")];
         for (text, is_complete) in [
             ("8d6bff1b2c", true),
@@ -279,13 +279,11 @@ mod tests {
 
     #[test]
     fn token_error_does_not_leak_token() {
-        let error = JoinTokenSource::Inline("seven77".into())
-            .read()
-            .unwrap_err();
+        let error = TokenSource::Inline("seven77".into()).read().unwrap_err();
         let text = format!("{error:?} {error}");
         assert!(!text.contains("seven77"), "secret leaked: {text}");
         let dir = tempfile::tempdir().unwrap();
-        let missing = JoinTokenSource::File(dir.path().join("none")).read();
+        let missing = TokenSource::File(dir.path().join("none")).read();
         assert!(matches!(missing, Err(TokenLoadError::Read { .. })));
     }
 }
