@@ -29,7 +29,13 @@ fn book_summary_lists_every_page_once() {
 #[test]
 fn book_links_resolve_to_pages_and_headings() {
     let mut pages = pages();
-    pages.extend(["ARCHITECTURE.md", "src/README.md", "tests/README.md"].map(MarkdownPage::open));
+    let outside_book = [
+        "ARCHITECTURE.md",
+        "src/README.md",
+        "src/simulation/tests/whole_nodes/GUARANTEES.md",
+        "tests/README.md",
+    ];
+    pages.extend(outside_book.map(MarkdownPage::open));
     let headings: BTreeMap<&str, Vec<String>> = pages
         .iter()
         .map(|page| (page.file.as_str(), headings(page)))
