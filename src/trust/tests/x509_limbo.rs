@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use phalanx_common::{Timestamp, UtcDateTime};
-use phalanx_test_support::skip;
+use phalanx_test_support::{repository, skip};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use serde_json::Value;
@@ -21,10 +21,30 @@ use crate::{PeerIdentityConfig, PeerRole, TlsContext, TlsPem};
 const NOW: Timestamp = Timestamp::from_secs(1_767_225_600);
 /// Suite features that nodes don't support.
 const INAPPLICABLE: [&str; 2] = ["has-crl", "max-chain-depth"];
+/// The results behind `docs/SECURITY.md`, keyed like [`LimboResults::counts`].
+const PUBLISHED: [((bool, bool), usize); 4] = [
+    ((true, true), 46),
+    ((true, false), 10),
+    ((false, true), 44),
+    ((false, false), 95),
+];
+
+#[test]
+fn security_docs_show_limbo_results() {
+    let docs = std::fs::read_to_string(repository().join("docs/SECURITY.md")).unwrap();
+    let counts = PUBLISHED.map(|(_, count)| count);
+    for claim in [
+        format!("{} applicable cases", counts.iter().sum::<usize>()),
+        format!("refuses {} that should pass", counts[1]),
+        format!("accepts {} that should fail", counts[2]),
+    ] {
+        assert!(docs.replace('\n', " ").contains(&claim), "missing: {claim}");
+    }
+}
 
 #[test]
 #[ignore = "requires a copy of the suite"]
-fn verifier_accepts_no_severe_limbo_case() {
+fn verifier_matches_published_limbo_results() {
     let Some(file) = std::env::var_os("PHALANX_LIMBO") else {
         return skip("the path of limbo.json in PHALANX_LIMBO");
     };
@@ -35,7 +55,14 @@ fn verifier_accepts_no_severe_limbo_case() {
         .expect("`testcases` should be an array");
     let results = LimboResults::of(cases.iter().map(LimboCase::read));
     results.print();
-    assert!(!results.counts.is_empty(), "the suite should contain cases");
+    // New cases can only raise a count, whereas a changed verdict always lowers one.
+    for (key @ (should_pass, is_accepted), published) in PUBLISHED {
+        let count = results.counts.get(&key).copied().unwrap_or(0);
+        assert!(
+            count >= published,
+            "should pass: {should_pass}, accepted: {is_accepted}: fell from {published} to {count}"
+        );
+    }
     assert!(
         results.severe.is_empty(),
         "severe cases should be rejected: {:#?}",
@@ -134,7 +161,8 @@ impl<'a> LimboCase<'a> {
 
 #[derive(Default)]
 struct LimboResults<'a> {
-    /// Case counts, keyed by expected and actual result. `true` means accepted.
+    /// Case counts, keyed by expected and actual result. `true` means accepted. BetterTLS is left
+    /// out because its thousands of cases would mask any change.
     counts: BTreeMap<(bool, bool), usize>,
     /// Cases that were wrongly accepted.
     accepted: Vec<&'a str>,
@@ -166,7 +194,7 @@ impl<'a> LimboResults<'a> {
         *self
             .counts
             .entry((case.should_pass, is_accepted))
-            .or_default() += 1;
+            .or_default() += usize::from(!case.id.starts_with("bettertls::"));
         self.accepted.extend(is_wrong.then_some(case.id));
         self.severe
             .extend((is_wrong && case.is_severe).then_some(case.id));
