@@ -353,7 +353,7 @@ mod tests {
                 "duplicate key a, first defined on line 1",
             ),
             ("a: b: c\n", 1, "mapping"),
-            ("a: [1\n", 1, ""),
+            ("a: [1\n", 1, "unclosed bracket"),
             ("a: 1\n---\nb: 2\n", 3, "second document"),
             ("a: *nothing\n", 1, "unknown anchor"),
             ("? [a]\n: b\n", 1, "keys must be strings"),
