@@ -7,6 +7,7 @@
 
 mod certificates;
 mod child;
+mod corruptions;
 mod doc_tables;
 mod files;
 mod seeds;
@@ -16,6 +17,7 @@ use std::path::Path;
 
 pub use certificates::{TestCa, TestCertificate};
 pub use child::{assert_child_passes, child_test, in_own_process, is_child_test, isolated_command};
+pub use corruptions::corruptions;
 pub use doc_tables::assert_doc_table;
 pub use files::{files_below, paths_below};
 pub use seeds::{quick_or_full, seeds};

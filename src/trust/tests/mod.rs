@@ -2,7 +2,6 @@
 //!
 //! Where we accept more than stock webpki does, the tests show both the difference and its limits.
 
-use proptest::prelude::*;
 use rustls::NamedGroup;
 use rustls::pki_types::CertificateDer;
 
@@ -609,19 +608,13 @@ fn certificate_with_any_flipped_bit_is_rejected() {
     }
 }
 
-proptest! {
-    #[test]
-    fn certificate_parsing_never_panics(
-        edits in proptest::collection::vec((any::<prop::sample::Index>(), any::<u8>()), 0..6),
-        len in any::<prop::sample::Index>(),
-    ) {
-        let key = TestKey::new();
-        let mut bytes = CertBuilder::v3("peer", "peer").with(not_ca_constraints()).with(dns_name("a.b")).self_signed(&key).to_vec();
-        for (at, byte) in edits {
-            let at = at.index(bytes.len());
-            bytes[at] = byte;
-        }
-        bytes.truncate(len.index(bytes.len()) + 1);
+#[test]
+fn certificate_parsing_never_panics() {
+    let valid = CertBuilder::v3("peer", "peer")
+        .with(not_ca_constraints())
+        .with(dns_name("a.b"))
+        .self_signed(&TestKey::new());
+    for bytes in phalanx_test_support::corruptions(&valid) {
         let _ = ParsedCertificate::from_der(&bytes);
         let _ = ParsedCertificate::from_der_with_trailer(&bytes);
     }

@@ -389,14 +389,16 @@ mod tests {
         assert!(blocks(text.as_bytes()).unwrap()[0].is_legacy_encrypted());
     }
 
-    proptest! {
-        #[test]
-        fn pem_parsing_never_panics(bytes in proptest::collection::vec(any::<u8>(), 0..300)) {
+    #[test]
+    fn pem_parsing_never_panics() {
+        for bytes in phalanx_test_support::corruptions(ONE.as_bytes()) {
             if let Ok(blocks) = blocks(&bytes) {
                 blocks.iter().for_each(|block| drop(block.decode()));
             }
         }
+    }
 
+    proptest! {
         /// However PEM fragments are combined, the result is either an error or one block per
         /// `BEGIN`.
         #[test]
