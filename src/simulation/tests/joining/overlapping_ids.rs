@@ -258,6 +258,23 @@ fn gateway_follows_abruptly_replaced_brokers() {
     });
 }
 
+/// The new brokers refuse the gateway's probes, which mustn't keep the old ones alive.
+#[test]
+fn gateway_follows_brokers_that_swap_addresses() {
+    with_and_without_tls(async |site| {
+        let old = site.brokers(OLD, OLD).await?;
+        let gateway = site.gateway(7, OLD).await?;
+        let partition = site.cut_off(OLD);
+        for broker in &old {
+            broker.abort().await;
+        }
+        let new = site.brokers(&[2, 3, 1], OLD).await?;
+        site.network.remove_rule(partition);
+        site.expect_merge(new.iter().chain([&gateway])).await;
+        Ok(())
+    });
+}
+
 /// Two moved brokers have an origin of their own, whereas a single one has none.
 #[test]
 fn survivors_merge_with_moved_brokers() {
