@@ -1,10 +1,10 @@
 //! Tests that two clusters stay apart for exactly as long as a merge would stop a live broker.
 
-use std::net::SocketAddr;
 use std::time::Duration;
 
 use tokio::time::sleep;
 
+use super::{addrs, is_whole, sees};
 use crate::tests::{TestResult, secs};
 use crate::{FaultEffect, Latency, RuleId, Testbed, for_each_seed};
 use phalanx_common::RefusalCode::ClustersOverlap;
@@ -35,12 +35,6 @@ fn with_and_without_tls(test: impl AsyncFn(Site) -> TestResult) {
             test(Site { network, has_tls }).await
         });
     }
-}
-
-fn addrs(hosts: &[u8]) -> impl Iterator<Item = SocketAddr> {
-    hosts
-        .iter()
-        .map(|host| ([10, 0, 0, *host], DEFAULT_PORT).into())
 }
 
 impl Site {
@@ -95,16 +89,6 @@ impl Site {
             .filter(|it| it.contains(ClustersOverlap.as_str()));
         lines.map(str::to_owned).collect()
     }
-}
-
-fn sees(observer: &Node, subject: &Node) -> bool {
-    let member = observer.member(subject.id());
-    member.is_some_and(|member| member.state().is_live() && member.addr() == subject.addr())
-}
-
-fn is_whole(nodes: &[Node]) -> bool {
-    let sees_all = |node| nodes.iter().all(|other| sees(node, other));
-    nodes.iter().all(|node| node.is_ready() && sees_all(node))
 }
 
 /// Returns whether `text` names a duplicate id, both of its addresses and the remedy.

@@ -15,6 +15,7 @@ use super::history::{History, Life};
 use super::setup::pick;
 use super::{CHAOS_DURATION, name, secs};
 use crate::model::rng::SimRng;
+use crate::tests::refused_merge_time_max;
 use crate::{NodeId, Testbed};
 
 /// DNS and address faults are injected in one out of this many seeds. Those runs are slow because
@@ -29,11 +30,6 @@ const LOST_ROUTE_DURATION_MAX: Duration = secs(4);
 const DURATIONS_MAX: [Duration; 3] = [secs(5), secs(20), secs(100)];
 /// How long a node takes to notice that its address works again and rejoin with it.
 const REJOIN_TIME: Duration = secs(14);
-/// How long a merge may be refused for each member, since the node that must declare the old
-/// generations dead may be isolated.
-const OVERLAP_TIME_PER_MEMBER: Duration = secs(8);
-/// The limit for small clusters, where the last suspicion and the redial dominate.
-const OVERLAP_TIME_MIN: Duration = secs(36);
 /// The wildcard record's target, which is outside every host's networks.
 const INGRESS: IpAddr = IpAddr::V4(Ipv4Addr::new(203, 0, 113, 7));
 
@@ -130,7 +126,7 @@ impl AddressFaults {
     pub(super) fn refused_merge(&self, history: &History, members: u32) -> Option<Window> {
         let at = history.first_overlap?;
         self.may_move_nodes(&(at..=at))
-            .then_some(at..=at + OVERLAP_TIME_MIN.max(OVERLAP_TIME_PER_MEMBER * members))
+            .then_some(at..=at + refused_merge_time_max(members))
     }
 
     /// Returns when the last fault ends.
