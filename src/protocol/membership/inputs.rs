@@ -134,6 +134,7 @@ impl Membership {
     pub fn handle_signed(&mut self, now: Timestamp, signed_identity: SignedIdentity) {
         self.context.now = now;
         self.local.handle_signed(&mut self.context, signed_identity);
+        self.restart_outdated_joins();
         self.run_to_quiescence();
     }
 
@@ -200,7 +201,7 @@ impl Membership {
         if let Some(mut refusal) = refusal {
             refusal.detail = detail.take();
             context.report_refusal(refusal);
-            self.restart_untrusted_joins();
+            self.restart_outdated_joins();
         }
         self.send_late_corrections();
     }

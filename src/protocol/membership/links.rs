@@ -13,7 +13,7 @@ use crate::links::{
     AuthenticatedLink, AuthenticatedPeer, ClosedLink, HandshakeStep, LinkClosure, LinkOwner,
 };
 use crate::wire::frame::Frame;
-use crate::wire::hello::LinkPurpose;
+use crate::wire::hello::{LinkPurpose, SignedIdentity};
 use phalanx_common::RefusalCode;
 use phalanx_gossip::member::MemberId;
 
@@ -79,7 +79,7 @@ impl Membership {
             self.links.close(&mut self.context, link, LinkClosure::Bye);
             return Ok(());
         }
-        if self.is_untrusted_join(link) {
+        if self.is_outdated_join(link) {
             self.restart_join(link);
             return Ok(());
         }
@@ -264,23 +264,27 @@ impl Membership {
         }
     }
 
-    /// Restarts the joins whose peers we can no longer vouch for, even if they stay silent.
-    pub(super) fn restart_untrusted_joins(&mut self) {
+    /// Restarts the joins whose handshakes are out of date, even if their peers stay silent.
+    pub(super) fn restart_outdated_joins(&mut self) {
         for link in self.links.ids() {
-            if self.is_untrusted_join(link) {
+            if self.is_outdated_join(link) {
                 self.restart_join(link);
             }
         }
     }
 
-    /// Returns whether `link` carries a join whose authenticated peer we can no longer vouch for.
-    fn is_untrusted_join(&self, link: LinkId) -> bool {
+    /// Returns whether `link` carries a join whose handshake is out of date.
+    ///
+    /// Either we can no longer vouch for the peer, or we've renewed our certificate, in which case
+    /// our record and the dial-back would no longer match our hello.
+    fn is_outdated_join(&self, link: LinkId) -> bool {
         let Some(LinkOwner::OutgoingJoin | LinkOwner::IncomingJoin) = self.links.owner(link) else {
             return false;
         };
-        self.links
-            .authenticated(link)
-            .is_some_and(|join| !self.certificates().is_still_valid(join.peer()))
+        let identity = self.local.signed_identity().map(SignedIdentity::hash);
+        let (hello, join) = (self.links.our_hello(link), self.links.authenticated(link));
+        hello.is_some_and(|hello| hello.identity != identity)
+            || join.is_some_and(|join| !self.certificates().is_still_valid(join.peer()))
     }
 
     /// Makes a join start over, so that a new handshake either verifies the peer again or tells it

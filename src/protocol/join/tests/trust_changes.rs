@@ -1,4 +1,4 @@
-//! Tests for certificates that stop being valid partway through a handshake or join.
+//! Tests for certificates that change or stop being valid partway through a handshake or join.
 
 use std::time::Duration;
 
@@ -74,6 +74,37 @@ fn join_starts_over_after_harmless_reload() {
         [JoinOutcome::Retry { .. }, JoinOutcome::Joined]
     ));
     assert_eq!(world.refusals_by(1), []);
+}
+
+#[test]
+fn join_survives_renewal_at_any_step() {
+    for (n, peer) in [(1, 0), (0, 1)] {
+        for steps in 0.. {
+            let mut world = AdmissionNetwork::tls(2);
+            // The check would object to an answer that crosses the joiner's `Bye`.
+            world.checks_secrecy = false;
+            world.start_join(1, 0);
+            if !(0..steps).all(|_| world.step()) {
+                break;
+            }
+            let new = world.renew_before_tls(n);
+            world.nodes[peer].also_trusts = Some(new.clone());
+            world.nodes[n].also_trusts = world.nodes[n].trust.replace(new);
+            world.run();
+            if let [JoinOutcome::Busy { .. }] = world.outcomes(1)[..] {
+                world.join(1, 0);
+            }
+
+            let outcomes = world.outcomes(1);
+            let context = format!("node {n} renewed after {steps} steps: {outcomes:?}");
+            assert_eq!(outcomes.last(), Some(&JoinOutcome::Joined), "{context}");
+            for (code, _) in [world.refusals_by(0), world.refusals_by(1)].concat() {
+                // A dial-back may already be under way when the join starts over.
+                let is_harmless = matches!(code, RefusalCode::Busy | RefusalCode::NotPending);
+                assert!(is_harmless, "refused with {code}; {context}");
+            }
+        }
+    }
 }
 
 #[test]

@@ -856,6 +856,34 @@ fn regressions() -> Vec<Regression> {
             faults: "[{at: 3s 45ms, restart: {down: 0s, nodes: n11}}, \
                       {at: 4s 969ms, for: 9s 970ms, oneway: {to: n12}}]",
         },
+        // A renewal during a join was refused as a protocol violation.
+        Regression {
+            seed: 95271,
+            setup: Setup {
+                transport: Quic,
+                security: SharedCertificates(2),
+                workload: vec![
+                    Broadcast,
+                    ContactPoints,
+                    DrainAndLeave,
+                    Metadata,
+                    OneWayMessage,
+                    Renewal,
+                    Request,
+                    SlowRequests,
+                    Stream,
+                ],
+                lasting: LastingFaults {
+                    lost_host: Some((NodeId(1), Duration::from_micros(19_942_277))),
+                    blocked_udp: None,
+                },
+                network_outage: Some(NetworkOutage(micros(13_082_453, 16_001_943))),
+                with_initial_metadata: [0, 1, 2].map(NodeId).into(),
+                has_join_token: true,
+                ..base()
+            },
+            faults: "[{at: 5s 666ms, for: 16s 812ms, oneway: {to: n1}}]",
+        },
     ]
 }
 
