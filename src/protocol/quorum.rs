@@ -40,7 +40,7 @@ use crate::links::LinkTable;
 use crate::requests::{RequestOwner, Requests};
 use crate::wire::frame::{Frame, Request};
 use phalanx_common::{RefusalCode, Timestamp};
-use phalanx_gossip::member::{Generation, MemberId, MemberState};
+use phalanx_gossip::member::{Generation, MemberId, MemberState, Role};
 
 /// Maximum number of voter mismatches to remember.
 const MISMATCHES_MAX: usize = 64;
@@ -106,7 +106,8 @@ pub struct QuorumCount {
 
 /// A member whose voter list differs from this node's.
 ///
-/// If a partition separates the two nodes, each could conclude that it is in the majority.
+/// If both nodes have voters and a partition separates them, each could conclude that it is in the
+/// majority.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct VoterMismatch {
@@ -296,10 +297,13 @@ impl QuorumTracker {
         }
     }
 
-    /// Records a mismatch if a member's voter list differs from ours. An empty list never
-    /// conflicts, since a node without voters can't claim a majority.
+    /// Records a mismatch if a member's voter list differs from ours.
+    ///
+    /// A node without voters can't claim a majority, so it's no threat to its peers. If it is a
+    /// broker, though, its operator has probably forgotten the setting.
     pub(crate) fn compare_voters(
         &mut self,
+        own_role: Role,
         member: &MemberId,
         generation: Generation,
         mut voters: Vec<MemberId>,
@@ -307,8 +311,8 @@ impl QuorumTracker {
         voters.sort_unstable();
         voters.dedup();
         self.forget(member);
-        let is_conflict =
-            !voters.is_empty() && !self.voters.is_empty() && !self.voters().eq(&voters);
+        let is_exempt = self.voters.is_empty() && own_role == Role::Gateway;
+        let is_conflict = !voters.is_empty() && !is_exempt && !self.voters().eq(&voters);
         if is_conflict && self.mismatches.len() < MISMATCHES_MAX {
             let mismatch = VoterMismatch {
                 member: member.clone(),
@@ -569,7 +573,7 @@ mod tests {
         let mut tracker = QuorumTracker::new(START, &ids[..3], &ids[0]);
         let reversed = ids[..3].iter().rev().cloned().collect();
         for (voters, mismatches) in [(reversed, 0), (Vec::new(), 0), (ids.clone(), 1)] {
-            tracker.compare_voters(&ids[1], generation, voters);
+            tracker.compare_voters(Role::Broker, &ids[1], generation, voters);
             assert_eq!(tracker.mismatches().count(), mismatches);
         }
         tracker.forget_outdated(&ids[1], generation);

@@ -16,6 +16,8 @@ use phalanx_protocol::{Event, Membership, QuorumStatus, QuorumTracker};
 
 /// How often to warn about members with a different voter list.
 const MISMATCH_WARNING_INTERVAL: Duration = Duration::from_secs(300);
+pub(crate) const MISMATCH_REMEDY: &str =
+    "set the same clusterSize or voters on every node. Brokers with a zone must set voters";
 
 #[derive(Debug)]
 pub(crate) struct QuorumPublisher {
@@ -74,12 +76,17 @@ impl QuorumPublisher {
         }
         let ours: Vec<_> = quorum.voters().map(MemberId::as_str).collect();
         let theirs: Vec<_> = mismatch.voters.iter().map(MemberId::as_str).collect();
+        let text = if ours.is_empty() {
+            "this broker has no voters, unlike another member, so its quorum stays unknown"
+        } else {
+            "a member has a different voter list, so both sides of a partition could claim a \
+             majority"
+        };
         tracing::warn!(
             member = %mismatch.member,
             ours = %ours.join(","),
             theirs = %theirs.join(","),
-            "a member has a different voter list, so both sides of a partition could claim a \
-             majority; use the same clusterSize or voters on all nodes"
+            "{text}; {MISMATCH_REMEDY}"
         );
     }
 

@@ -61,7 +61,10 @@ impl Membership {
                     return Err(ProtocolViolation);
                 }
             }
-            Frame::Voters(ids) => self.quorum.compare_voters(&peer, generation, ids),
+            Frame::Voters(ids) => {
+                let role = self.context.options.local.role;
+                self.quorum.compare_voters(role, &peer, generation, ids);
+            }
             _ => return Err(ProtocolViolation),
         }
         Ok(())

@@ -135,6 +135,7 @@ fn generated_certificates_and_configs_form_cluster() {
     .unwrap();
     let start = |(id, settings)| {
         let variables = [
+            ("ZEEBE_BROKER_CLUSTER_CLUSTERSIZE", "3".to_owned()),
             ("ZEEBE_BROKER_NETWORK_HOST", "127.0.0.1".to_owned()),
             (
                 "ZEEBE_BROKER_NETWORK_INTERNALAPI_PORT",
