@@ -135,15 +135,18 @@ impl<'a> ConfigValidator<'a> {
             .ok()
     }
 
-    /// Warns if the node id is out of range for the cluster size, or if a multi-broker cluster has
-    /// no contact points.
+    /// Checks a broker's cluster size against its node id and contact points.
     ///
-    /// Neither case is an error, and Zeebe doesn't check for them. It is fine for one broker to
+    /// A mismatch is only a warning, and Zeebe doesn't check for it. It is fine for one broker to
     /// have no contact points, but if no broker has any, each will form its own cluster.
     fn cluster_size(&mut self, node: &NodeConfig) {
         let size = self.setting(&table::CLUSTER_SIZE);
         let node_id = self.settings.get(&table::NODE_ID);
         let brokers = self.settings.get(&table::CLUSTER_SIZE).unwrap_or(1);
+        if brokers == 0 {
+            let remedy = "count this broker too, or run the node with `phalanx gateway`";
+            return self.error(size, "must be at least 1 on a broker", remedy);
+        }
         if node_id >= brokers && size.is_explicit() {
             let text = format!(
                 "{node_id} is out of range for a cluster of {brokers} brokers numbered from 0"
