@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 
 use super::{DAY, absolute};
 use crate::settings::with_default_host;
+use crate::term::error::ErrorReport;
 use crate::term::exit::{CommandError, CommandResult};
 use crate::term::output::print;
 use phalanx_common::{Timestamp, UtcDateTime};
@@ -100,6 +101,7 @@ impl NodeCertArgs {
                 "--id lists {id} twice; ids must be unique"
             )));
         }
+        self.id.iter().try_for_each(check_id)?;
         let default_key = self.ca.with_extension("key");
         let ca_key = self.ca_key.as_ref().unwrap_or(&default_key);
         let passphrase = self.ca_key_password_file.clone().map(Passphrase::File);
@@ -205,22 +207,15 @@ impl NodeCertArgs {
         chain: &Path,
         key: &Path,
     ) -> Vec<(&'static SettingKey, Value)> {
-        let number = id.as_str().parse::<u32>();
-        let role = match number {
-            Ok(_) => Role::Broker,
-            Err(_) => Role::Gateway,
-        };
-        let mut settings = vec![match number {
-            Ok(number) => (table::NODE_ID.key(role), json!(number)),
-            Err(_) => (table::MEMBER_ID.key(role), json!(id.as_str())),
-        }];
+        let (role, id_key, id_value) = id_setting(id);
+        let mut settings = vec![(id_key, id_value)];
         if !self.contact.is_empty() {
             let contacts: Vec<_> = self.contact.iter().map(ToString::to_string).collect();
             settings.push((table::CONTACT_POINTS.key(role), json!(contacts)));
             let size = self.id.len();
             let has_number =
                 |number: usize| self.id.iter().any(|id| id.as_str() == number.to_string());
-            if number.is_ok() && size > 1 && (0..size).all(has_number) {
+            if role == Role::Broker && size > 1 && (0..size).all(has_number) {
                 settings.push((table::CLUSTER_SIZE.key(role), json!(size)));
             }
         }
@@ -270,6 +265,35 @@ impl SubjectArgs {
         let is_literal = |letter: char| letter.is_ascii_alphanumeric() || " -_.{}".contains(letter);
         let is_bound = self.cn.contains("{memberId}") && self.cn.chars().all(is_literal);
         is_bound.then(|| self.cn.replace('.', "\\."))
+    }
+}
+
+/// Returns the role that an id implies, and the setting that gives a node this id.
+fn id_setting(id: &MemberId) -> (Role, &'static SettingKey, Value) {
+    use Role::{Broker, Gateway};
+    match id.as_str().parse::<u32>() {
+        Ok(number) => (Broker, table::NODE_ID.key(Broker), json!(number)),
+        Err(_) => (Gateway, table::MEMBER_ID.key(Gateway), json!(id.as_str())),
+    }
+}
+
+/// Refuses an id that the daemon would read differently, since its certificate wouldn't match.
+fn check_id(id: &MemberId) -> CommandResult {
+    let (role, key, _) = id_setting(id);
+    let variable = (key.variable.clone(), id.to_string());
+    let loaded = phalanx_config::load(role, None, [variable].into_iter()).map_err(|error| {
+        let mut error = CommandError::from(error);
+        for report in &mut error.reports {
+            report.cause = format!("a node would reject --id {id}: {}", report.cause);
+        }
+        error
+    })?;
+    match loaded.node.member_id {
+        Some(read) if read != *id => Err(CommandError::usage(ErrorReport::new(
+            format!("a node would read --id {id} as {read}, which its certificate wouldn't match"),
+            format!("use --id {read}, and write out host names with --host if they differ"),
+        ))),
+        _ => Ok(()),
     }
 }
 

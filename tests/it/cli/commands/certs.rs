@@ -546,6 +546,16 @@ fn failed_certs_command_writes_no_files() {
             &["`node1`", "spiffe://"],
         ),
         ("node out --ca ca/ca.pem --id ../x", &["../x"]),
+        ("node out --ca ca/ca.pem --id 0,01", &["--id 01", "as 1"]),
+        ("node out --ca ca/ca.pem --id +1", &["--id +1", "as 1"]),
+        (
+            "node out --ca ca/ca.pem --id 2147483648",
+            &["0 to 2147483647"],
+        ),
+        (
+            "node out --ca ca/ca.pem --id ${ID}",
+            &["--id ${ID}", "placeholder"],
+        ),
         (
             "node out --ca ca/ca.pem --id 0,1 --key made/node0.key",
             &["--key", "a single --id"],
