@@ -245,8 +245,9 @@ impl DenyReason {
                 ClientHandshakeFailure {
                     cause: "missing or invalid token",
                     remedy: "send management.server.token as a bearer token. For metrics, you can \
-                        instead set metricsPublic or present a client certificate signed by a CA \
-                        in management.server.ssl.trustCertificate",
+                        instead present a client certificate signed by a CA in \
+                        management.server.ssl.trustCertificate, or set metricsPublic to let anyone \
+                        read them",
                 },
             ),
         }

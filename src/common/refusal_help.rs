@@ -63,7 +63,8 @@ const fn row(code: RefusalCode) -> (&'static str, &'static str, Option<&'static 
     match code {
         RefusalCode::SecurityMismatch => (
             "only one side has TLS enabled",
-            "enable TLS (security.enabled) on every node or on none",
+            "enable TLS (security.enabled) on every node or on none. Without it, anyone who can \
+             reach the port can join",
             CONFIG,
         ),
         RefusalCode::ProtocolMismatch => (
@@ -91,7 +92,8 @@ const fn row(code: RefusalCode) -> (&'static str, &'static str, Option<&'static 
         RefusalCode::DialBackFailed => (
             "the contact point cannot reach the joining node's advertised address",
             "open the cluster port in the joining node's firewall, or correct its advertisedHost. \
-             If a service mesh blocks the dial-back, set security.dialBack to off everywhere",
+             If a service mesh blocks the dial-back, set security.dialBack to off everywhere, \
+             which admits nodes without checking their addresses",
             CONFIG,
         ),
         RefusalCode::DialBackTimeout => (
@@ -118,16 +120,18 @@ const fn row(code: RefusalCode) -> (&'static str, &'static str, Option<&'static 
         ),
         RefusalCode::UnknownIssuer => (
             "one node doesn't trust the other's certificate",
-            "add the CA to certificateChainPath on both nodes, or enable systemRoots if it is a \
-             system CA. If you just replaced the CA, update every node's files. With `phalanx \
-             certs dev`, run it once and copy one pair of files to every node",
+            "add the CA to certificateChainPath on both nodes, which admits every certificate it \
+             issues unless peerIdentity restricts them. If you just replaced the CA, update every \
+             node's files. To share one certificate, as with `phalanx certs dev`, copy the same \
+             files to every node instead",
             CHAIN,
         ),
         RefusalCode::BadSignature => (
             "a certificate's signature is invalid, possibly because two CAs share a name",
             "if you just replaced the CA, update every node's files. Otherwise, issue all \
-             certificates from one CA and list it in every chain file. Each run of `phalanx certs \
-             dev --nodes 3` creates a new CA, so copy the files from one run to every node",
+             certificates from one dedicated CA and list it in every chain file. Each run of \
+             `phalanx certs dev --nodes 3` creates a new CA, so copy the files from one run to \
+             every node",
             CHAIN,
         ),
         RefusalCode::WeakSignature => (
@@ -150,8 +154,9 @@ const fn row(code: RefusalCode) -> (&'static str, &'static str, Option<&'static 
         RefusalCode::NameMismatch => (
             "a certificate lacks the expected name",
             "with a public or system CA, list all node names in peerIdentity.dns, or add your own \
-             CA to trustedCertificatesPath. Otherwise, reissue the certificate for the dialed \
-             host, or set advertisedHost to one of its names",
+             CA to trustedCertificatesPath, which admits every certificate it issues. Otherwise, \
+             reissue the certificate for the dialed host, or set advertisedHost to one of its \
+             names",
             CHAIN,
         ),
         RefusalCode::CertificateRejected => (
@@ -256,13 +261,14 @@ const fn row(code: RefusalCode) -> (&'static str, &'static str, Option<&'static 
         ),
         RefusalCode::ChainTooComplex => (
             "a node sent too many certificates, or more than five unlisted intermediates",
-            "add its issuing CA to every node's chain file",
+            "add its issuing CA to every node's chain file, which admits every certificate it \
+             issues",
             None,
         ),
         RefusalCode::IdentityMismatch => (
             "a certificate matches no peerIdentity rule",
-            "add a rule, or reissue it with a matching name. The refusing node logs the names and \
-             rules",
+            "reissue it with a matching name, or add a rule, which admits every trusted \
+             certificate that matches. The refusing node logs the names and rules",
             CHAIN,
         ),
         RefusalCode::TokenMismatch => (
@@ -272,7 +278,7 @@ const fn row(code: RefusalCode) -> (&'static str, &'static str, Option<&'static 
         ),
         RefusalCode::TokenRequired => (
             "only one side has a join token",
-            "set the same cluster.token or cluster.tokenFile on all nodes or none",
+            "set the same cluster.token or cluster.tokenFile on every node",
             None,
         ),
         RefusalCode::IdNotFreeYet => (
@@ -315,6 +321,16 @@ mod tests {
     use std::collections::BTreeSet;
 
     use super::*;
+
+    #[test]
+    fn advice_to_trust_more_says_whom_it_admits() {
+        for code in RefusalCode::ALL {
+            let remedy = RefusalHelp::of(*code).remedy;
+            let phrases = ["add the CA", "CA to", "add a rule", " to off"];
+            let trusts_more = phrases.iter().any(|words| remedy.contains(words));
+            assert!(!trusts_more || remedy.contains("admit"), "{code}: {remedy}");
+        }
+    }
 
     #[test]
     fn each_refusal_code_has_unique_help_text() {

@@ -422,7 +422,9 @@ impl<'a> ConfigValidator<'a> {
                     "TLS is enabled, but {} is not set",
                     self.setting(row).name(&switch.source)
                 );
-                self.error(switch, text, "point it to a PEM file or disable TLS");
+                let remedy = "point it to a PEM file, or disable TLS, which lets anyone who can \
+                              reach the port join";
+                self.error(switch, text, remedy);
             }
         }
     }
@@ -452,7 +454,8 @@ impl<'a> ConfigValidator<'a> {
                 "requires client certificates, but {} is not set",
                 authorities.name(&client_auth.source)
             );
-            let remedy = "point it to a PEM file containing the client CAs, or remove clientAuth";
+            let remedy = "point it to a PEM file containing the client CAs, or remove clientAuth \
+                          to admit clients without a certificate";
             self.error(client_auth, text, remedy);
         }
     }

@@ -161,10 +161,13 @@ impl UnknownName {
             let switch = suggestion(&self.source, table::TLS_ENABLED.key(role));
             let remedy = match hint {
                 Some(hint) if intended.is_some_and(SettingKey::is_tls_switch) => {
-                    format!("{hint} Set it to true or false")
+                    format!("{hint} Set it to true or false (false lets anyone join)")
                 }
                 Some(hint) => hint,
-                None => format!("it might be meant to enable TLS; set {switch} to true or false"),
+                None => format!(
+                    "it might be meant to enable TLS; set {switch} to true or false (false lets \
+                     anyone join)"
+                ),
             };
             (true, remedy)
         } else {

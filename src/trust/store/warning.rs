@@ -133,8 +133,10 @@ pub enum TlsWarning {
     },
     /// The node doesn't trust the CA that issued its own certificate.
     #[error(
-        "this node does not trust its own issuer, {issuer}, so it will refuse other nodes with \
-         certificates from that CA. Add the CA to the chain file"
+        "this node does not trust its own issuer, {issuer}, so it will refuse other certificates \
+         from that CA. That is fine if all nodes share this certificate. Otherwise, add the CA to \
+         the chain file, which admits every certificate it issues unless peerIdentity restricts \
+         them"
     )]
     OwnIssuerNotListed {
         /// The name of the issuer.
@@ -211,6 +213,20 @@ impl fmt::Display for AndMoreSuffix {
         match self.0 {
             0 => Ok(()),
             more => write!(f, " and {more} more"),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn unlisted_issuer_warning_says_whom_the_ca_admits() {
+        let issuer = "CN=Company CA".to_owned();
+        let text = TlsWarning::OwnIssuerNotListed { issuer }.to_string();
+        for words in ["share this certificate", "admits every certificate"] {
+            assert!(text.contains(words), "{text}");
         }
     }
 }

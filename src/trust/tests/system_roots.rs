@@ -164,7 +164,7 @@ fn common_name_rule_needs_listed_ca() {
     let mut inputs = setup.inputs(setup.bundle(), &[], identity);
     let (context, _) = TlsContext::load(&inputs, NOW).unwrap();
     let error = assert_refused(&context, &[&worker], "name-mismatch");
-    let remedy = "belongs to a member, add your own CA to trustedCertificatesPath";
+    let remedy = "belongs to a member, add your own CA (which admits every certificate it issues)";
     assert!(error.to_string().contains(remedy), "{error}");
 
     inputs.config.trusted_certificates = Some(setup.directory.path().join("roots.pem"));

@@ -175,7 +175,7 @@ impl ClientHandshakeFailure {
             rustls::Error::NoCertificatesPresented => (
                 "the client sent no certificate",
                 "give the client a certificate issued by a CA in ssl.trustCertificate, or set \
-                 ssl.clientAuth to want",
+                 ssl.clientAuth to want, which also admits clients without one",
             ),
             rustls::Error::InvalidMessage(InvalidMessage::InvalidContentType) => {
                 ("the client used plain HTTP on a TLS port", "use https://")
@@ -233,11 +233,12 @@ fn describe_certificate_error(cause: &CertificateError) -> (&'static str, &'stat
         ),
         (CertificateError::ApplicationVerificationFailure, _) => (
             "the client certificate comes from a public CA, which issues certificates to anyone",
-            "issue it from your own CA and add that CA to ssl.trustCertificate",
+            "issue it from a dedicated CA and add that CA to ssl.trustCertificate",
         ),
         (CertificateError::UnknownIssuer | CertificateError::BadSignature, _) => (
             "the client certificate was not signed by a CA in ssl.trustCertificate",
-            "add its CA to that file",
+            "use a certificate from one of those CAs, or add its CA to that file, which admits \
+             every certificate it issues",
         ),
         _ => (
             "the client certificate is invalid",

@@ -314,7 +314,7 @@ zeebe.broker.network.security: {enabled: true, certificateChainPath: nodes/node0
         (
             "alone.pem".to_owned(),
             0,
-            "does not include its CA, CN=ours",
+            "does not include its CA, CN=ours. Nodes that share this certificate don't need it",
         ),
         (
             "mixed.pem".to_owned(),
