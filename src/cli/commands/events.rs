@@ -2,11 +2,15 @@
 
 use std::io::{self, Write};
 
+use serde_json::json;
+
 use crate::client::{self, ClientArgs, SseClient, SseMessage};
 use crate::term::escape;
 use crate::term::exit::CommandResult;
 use crate::term::output::{OutputFormat, print_result, stdout_closed};
 use phalanx_admin::{EventView, RecentEventsView, SnapshotView};
+
+const LAGGED: &str = "some events were lost";
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct EventsArgs {
@@ -39,9 +43,7 @@ async fn print_events(args: &EventsArgs) -> CommandResult {
         };
         let text = match target.format {
             OutputFormat::Human => human(message),
-            OutputFormat::Json => {
-                (message.event == "event").then(|| escape::json(&message.data.to_string()))
-            }
+            OutputFormat::Json => json(message),
         };
         let written = text.map_or(Ok(()), |text| writeln!(io::stdout(), "{text}"));
         if written.is_err() {
@@ -50,10 +52,18 @@ async fn print_events(args: &EventsArgs) -> CommandResult {
     }
 }
 
+fn json(SseMessage { event, data }: SseMessage) -> Option<String> {
+    match event.as_str() {
+        "event" => Some(escape::json(&data.to_string())),
+        "lagged" => Some(json!({ "kind": "Lagged", "text": LAGGED }).to_string()),
+        _ => None,
+    }
+}
+
 fn human(SseMessage { event, data }: SseMessage) -> Option<String> {
     match event.as_str() {
         "event" => Some(line(&serde_json::from_value(data).ok()?)),
-        "lagged" => Some("(some events were lost)".to_owned()),
+        "lagged" => Some(format!("({LAGGED})")),
         "snapshot" => {
             let snapshot: SnapshotView = serde_json::from_value(data).ok()?;
             let members = snapshot

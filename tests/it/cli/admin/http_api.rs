@@ -17,7 +17,7 @@ use crate::cli::fixture::{
     BrokerFixture, BrokerProcess, BrokerSecurity, TIMEOUT, alive, all_but, phalanx, request,
     request_with, run, wait_for_view,
 };
-use crate::support::{now, wait_until};
+use crate::support::{ChildProcess, now, wait_until};
 
 const TOKEN: &str = "8d6bff1b2c0e4a7f93";
 
@@ -597,4 +597,32 @@ fn commands_skip_comments_in_tokens() {
     let admin = ("PHALANX_ADMIN", fixture.admin_url(0));
     let (_, _, err) = run(phalanx(&[missing, admin]).arg("members"));
     assert!(err.contains("point it at a readable file"), "{err}");
+}
+
+#[test]
+fn json_follower_reports_gap_after_restart() {
+    let fixture = BrokerFixture::new(2);
+    let start = |id| fixture.start(id, &BrokerSecurity::Plain);
+    let broker = start(0);
+    wait_for_view(&[&broker], &alive([0]));
+    let mut command = phalanx(&[("PHALANX_ADMIN", fixture.admin_url(0))]);
+    command.args(["events", "--follow", "--format", "json"]);
+    let follower = ChildProcess::spawn("follower", &mut command, fixture.directory());
+    let printed = |kind: &str| {
+        let lines = String::from_utf8(follower.stdout()).unwrap();
+        let is_there = lines.contains(&format!(r#""kind":"{kind}""#));
+        is_there.then_some(()).ok_or(lines)
+    };
+    wait_until("the stream is open", TIMEOUT, || {
+        let (_, metrics) = request(fixture.admin_port(0), "GET", "/metrics")?;
+        let is_open = metrics.contains("phalanx_management_streams 1");
+        is_open.then_some(()).ok_or(metrics)
+    });
+    let _peer = start(1);
+    wait_until("the join is printed", TIMEOUT, || printed("MemberJoined"));
+    assert!(printed("Lagged").is_err());
+
+    drop(broker);
+    let _broker = start(0);
+    wait_until("the gap is reported", TIMEOUT, || printed("Lagged"));
 }
