@@ -9,7 +9,8 @@ use phalanx_trust::Credentials;
 
 /// Configuration for the management port.
 ///
-/// Start from [`AdminConfig::default`] and change the fields you need.
+/// Use [`AdminConfig::load`] to follow the operator's settings. [`AdminConfig::default`] ignores
+/// them, including any token.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct AdminConfig {

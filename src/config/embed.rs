@@ -2,8 +2,9 @@
 
 use std::path::Path;
 
+use crate::admin::AdminConfig;
 use crate::diagnostic::ConfigError;
-use crate::load::{environment, load_embedded};
+use crate::load::{LoadedConfig, environment, load_embedded};
 use phalanx_gossip::member::Role;
 use phalanx_node::NodeBuilder;
 
@@ -18,8 +19,8 @@ use phalanx_node::NodeBuilder;
 /// unless you call [`NodeBuilder::credentials`]. Loaded identity rules and revocations apply
 /// whichever credentials the node uses.
 ///
-/// The daemon's defaults apply, so a broker's member id is `0` unless you change it. The
-/// `management.server` settings are validated, but no management port is opened.
+/// The daemon's defaults apply, so a broker's member id is `0` unless you change it. To serve the
+/// management port as well, load its settings with `AdminConfig::load`.
 ///
 /// # Errors
 ///
@@ -42,9 +43,41 @@ use phalanx_node::NodeBuilder;
 /// # }
 /// ```
 pub fn load_builder(role: Role, file: Option<&Path>) -> Result<NodeBuilder, ConfigError> {
+    Ok(load_and_warn(role, file)?.node.into())
+}
+
+impl AdminConfig {
+    /// Loads the daemon's `management.server` settings, such as the port and its token.
+    ///
+    /// `MANAGEMENT_SERVER_…` environment variables override the YAML `file`. Pass the same
+    /// arguments as to `config::load`. Returns `None` if the settings disable both the management
+    /// port and the metrics port.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the file can't be read or any setting is invalid, including the node's.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// # mod phalanx { pub mod admin { pub use phalanx_config::AdminConfig; } pub mod members { pub use phalanx_gossip::member::Role; } }
+    /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// use phalanx::admin::AdminConfig;
+    /// use phalanx::members::Role;
+    ///
+    /// let config = AdminConfig::load(Role::Broker, Some("phalanx.yaml".as_ref()))?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub fn load(role: Role, file: Option<&Path>) -> Result<Option<Self>, ConfigError> {
+        Ok(load_and_warn(role, file)?.admin)
+    }
+}
+
+fn load_and_warn(role: Role, file: Option<&Path>) -> Result<LoadedConfig, ConfigError> {
     let loaded = load_embedded(role, file, environment())?;
     for warning in &loaded.warnings {
         tracing::warn!("{warning}");
     }
-    Ok(loaded.node.into())
+    Ok(loaded)
 }

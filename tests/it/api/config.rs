@@ -1,12 +1,18 @@
 //! Tests loading the daemon's settings from an embedding application and then adjusting them with
 //! the builder.
 
-use std::fs;
+use std::error::Error;
+use std::path::Path;
+use std::{env, fs};
 
+use phalanx::admin::{AdminConfig, AdminServer};
 use phalanx::members::Role;
 use phalanx::simulation::for_each_seed;
-use phalanx::{NodeBuilder, config};
+use phalanx::{Node, NodeBuilder, config};
 use phalanx_test_support::{assert_child_passes, child_test, in_own_process, is_child_test};
+
+use crate::cli::fixture::{request, request_with};
+use crate::support::free_ports;
 
 fn load(role: Role, yaml: &str) -> Result<NodeBuilder, config::ConfigError> {
     assert!(
@@ -69,6 +75,37 @@ fn load_reads_process_environment() {
         return;
     }
     assert_child_passes(child_test(&[]).env(NAME, "in-variable"));
+}
+
+async fn start_with_management_port(file: Option<&Path>) -> Result<Node, Box<dyn Error>> {
+    let builder = config::load(Role::Broker, file)?;
+    let config = AdminConfig::load(Role::Broker, file)?.ok_or("the management port is disabled")?;
+    let admin = AdminServer::bind(&config).await?;
+    let (node, events) = builder.start_with(Node::events).await?;
+    tokio::spawn(admin.serve(node.clone(), events));
+    Ok(node)
+}
+
+#[test]
+fn loaded_management_port_requires_its_token() {
+    const TOKEN: &str = "6f1c9a4be07d3582c4a1f9e6b83d507a";
+    if !is_child_test() {
+        let port = free_ports(1).start().to_string();
+        return assert_child_passes(child_test(&[]).envs([
+            ("ZEEBE_BROKER_NETWORK_HOST", "127.0.0.1"),
+            ("ZEEBE_BROKER_NETWORK_INTERNALAPI_PORT", "0"),
+            ("MANAGEMENT_SERVER_PORT", &port),
+            ("MANAGEMENT_SERVER_TOKEN", TOKEN),
+        ]));
+    }
+    let runtime = tokio::runtime::Runtime::new().unwrap();
+    let _node = runtime.block_on(start_with_management_port(None)).unwrap();
+    let port = env::var("MANAGEMENT_SERVER_PORT").unwrap().parse().unwrap();
+    let (head, _) = request(port, "POST", "/leave").unwrap();
+    assert!(head.contains(" 401 "), "{head}");
+    let bearer = format!("Authorization: Bearer {TOKEN}\r\n");
+    let (head, _) = request_with(port, "GET", "/members", &bearer).unwrap();
+    assert!(head.contains(" 200 "), "{head}");
 }
 
 /// `Node::builder` never reads the environment, so setting a variable wouldn't help.
