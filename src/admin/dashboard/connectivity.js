@@ -16,7 +16,7 @@ function pairStates({ topology, peerChecks }) {
     // The test result is stale if either member has since died or left.
     if (![from, to].every(({ state }) => state === "alive" || state === "suspect")) return null;
     const pair = verified.get(JSON.stringify([from.id, to.id]));
-    if (!pair) return null;
+    if (!pair?.tested) return null;
     if (pair.ok) return ["verifies", "✓", `${from.id} reaches and trusts ${to.id}`];
     return ["refuses", "!", `${from.id} to ${to.id}: ${pair.code}${pair.detail ? `: ${pair.detail}` : ""}`];
   };
@@ -36,7 +36,7 @@ function drawCheckResult({ topology, peerChecks }) {
   if (!peerChecks) return;
   const ids = (...states) => topology.members.filter(({ state }) => states.includes(state)).map(({ id }) => id);
   const [alive, troubled] = [new Set(ids("alive")), ids("suspect", "dead")];
-  const pairs = peerChecks.pairs.filter(({ from, to }) => alive.has(from) && alive.has(to));
+  const pairs = peerChecks.pairs.filter(({ from, to, tested }) => tested && alive.has(from) && alive.has(to));
   const failed = pairs.filter(({ ok }) => !ok).length;
   const of = plural(pairs.length, "pair");
   const result = troubled.length

@@ -164,6 +164,8 @@ pub struct PeerCheckReport {
     pub from: MemberId,
     /// The member being checked.
     pub to: MemberId,
+    /// Whether the pair was tested. If not, `fault` says why `from` didn't run the check.
+    pub is_tested: bool,
     /// What went wrong, or `None` if `from` can reach and trust `to`.
     pub fault: Option<PeerCheckFailure>,
 }

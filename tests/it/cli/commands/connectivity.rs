@@ -164,10 +164,9 @@ fn connectivity_check_times_out_on_paused_member() {
     let expected = expected.map(|(from, to)| (from, to, "HandshakeTimeout"));
     assert_eq!(failures(&found), expected, "{found:#?}");
     // Broker 0 can't tell whether 2 reaches 1.
-    assert_eq!(
-        found[5]["detail"],
-        "not tested: 2 did not respond to this node"
-    );
+    let tested: Vec<_> = found.iter().map(|it| it["tested"] == true).collect();
+    assert_eq!(tested, [true, true, true, true, false, false]);
+    assert_eq!(found[5]["detail"], "2 did not respond to this node");
 }
 
 #[test]

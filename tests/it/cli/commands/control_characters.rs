@@ -101,7 +101,7 @@ fn cli_escapes_control_characters_in_responses() {
     let admin = serve(move |path| {
         let metadata = json!({ "member": PAYLOAD, "version": 1, "values": { PAYLOAD: PAYLOAD }, "binary": {} });
         let response = match path {
-            "/doctor" => json!([{ "from": PAYLOAD, "to": PAYLOAD, "ok": true }]),
+            "/doctor" => json!([{ "from": PAYLOAD, "to": PAYLOAD, "ok": true, "tested": true }]),
             "/metadata" => json!([metadata]),
             "/metadata/a" => metadata,
             _ => {
