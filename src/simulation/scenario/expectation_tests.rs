@@ -231,3 +231,17 @@ fn views_deadline_covers_staggered_starts() {
     assert_outcome(nodes, "", "eventually", entry, Passes);
     assert_outcome(nodes, "{at: 0s, isolate: n3}", "eventually", entry, Fails);
 }
+
+#[test]
+fn quorum_without_voters_suggests_cluster_size() {
+    for list in ["always", "finally"] {
+        let text = format!(
+            "duration: 10s\nnodes: {{count: 3}}\n\
+             expect: {{{list}: [{{quorum: {{who: all, as: majority}}}}]}}"
+        );
+        let loaded = LoadedScenario::parse(&text, "case.yaml".as_ref()).unwrap();
+        let case = loaded.case(1);
+        let failure = run(&case, &mut SimRunner::new(&case)).failure.unwrap();
+        assert!(failure.message.contains("`clusterSize`"), "{failure:?}");
+    }
+}

@@ -16,8 +16,8 @@ use phalanx_config::ContactPoint;
 use phalanx_config::schema::{SettingKey, table};
 use phalanx_gossip::member::{MemberId, Role};
 use phalanx_node::wall_clock;
-use phalanx_trust::issue::{Ca, FileBatch, NodeCertRequest, NodeKey, SigningRequest};
-use phalanx_trust::{CertLoadError, Passphrase};
+use phalanx_trust::issue::{Ca, FileBatch, IssueError, NodeCertRequest, NodeKey, SigningRequest};
+use phalanx_trust::{CertLoadError, CertLoadErrorKind, Passphrase};
 
 /// The revocation file that all generated settings share. A running node can't be given one, so it
 /// has to be in place before a key leaks.
@@ -105,7 +105,7 @@ impl NodeCertArgs {
         let default_key = self.ca.with_extension("key");
         let ca_key = self.ca_key.as_ref().unwrap_or(&default_key);
         let passphrase = self.ca_key_password_file.clone().map(Passphrase::File);
-        let ca = Ca::load(&self.ca, ca_key, passphrase.as_ref())?;
+        let ca = Ca::load(&self.ca, ca_key, passphrase.as_ref()).map_err(ca_error)?;
         let mut files = FileBatch::default();
         let mut text = format!("signed by {}\n", ca.subject());
         for id in &self.id {
@@ -265,6 +265,17 @@ impl SubjectArgs {
         let is_literal = |letter: char| letter.is_ascii_alphanumeric() || " -_.{}".contains(letter);
         let is_bound = self.cn.contains("{memberId}") && self.cn.chars().all(is_literal);
         is_bound.then(|| self.cn.replace('.', "\\."))
+    }
+}
+
+/// Replaces the library's advice for an encrypted key, which is about the daemon's settings.
+fn ca_error(error: IssueError) -> CommandError {
+    match &error {
+        IssueError::Load(load) if matches!(load.kind, CertLoadErrorKind::EncryptedKey) => {
+            let help = "pass --ca-key-password-file";
+            CommandError::usage(ErrorReport::new(error.to_string(), help))
+        }
+        _ => error.into(),
     }
 }
 

@@ -531,7 +531,11 @@ fn failed_certs_command_writes_no_files() {
         ),
         (
             "node out --ca locked/ca.pem --id 0",
-            &["locked/ca.key", "is encrypted", "password file"],
+            &[
+                "locked/ca.key",
+                "is encrypted",
+                "help: pass --ca-key-password-file",
+            ],
         ),
         (
             "node out --ca locked/ca.pem --ca-key-password-file empty --id 0",
