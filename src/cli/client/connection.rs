@@ -161,12 +161,7 @@ pub(super) fn token() -> Result<Option<(&'static str, HeaderValue)>, ClientError
     };
     let secret = token.iter().flat_map(Token::expose).next();
     let value = [b"Bearer ", secret.unwrap_or_default()].concat();
-    let mut header = HeaderValue::from_bytes(&value).map_err(|_| {
-        ClientErrorKind::InvalidRequest(
-            format!("the token in {variable} contains characters not allowed in an HTTP header")
-                .into(),
-        )
-    })?;
+    let mut header = HeaderValue::from_bytes(&value).expect("tokens are printable ASCII");
     header.set_sensitive(true);
     Ok(Some((variable, header)))
 }

@@ -85,12 +85,19 @@ fn placeholder_remedy_suggests_variable_only_in_file() {
 }
 
 #[test]
-fn unexpanded_kubernetes_reference_is_rejected_as_token() {
-    for name in ["ZEEBE_BROKER_CLUSTER_TOKEN", "MANAGEMENT_SERVER_TOKEN"] {
-        let error = load_values(Role::Broker, "", &[(name, "$(HUSH_HUSH)")]).unwrap_err();
-        assert!(error.contains("was not expanded"), "{error}");
-        assert!(!error.contains("HUSH"), "secret leaked: {error}");
-        load_values(Role::Broker, "", &[(name, "8d6b$(ff1b2c0e4a7f93)")]).unwrap();
+fn placeholder_is_rejected_as_token() {
+    for (name, suffix) in [
+        ("ZEEBE_BROKER_CLUSTER_TOKEN", ""),
+        ("ZEEBE_BROKER_CLUSTER_INITIALCONTACTPOINTS", "@host:26502"),
+        ("MANAGEMENT_SERVER_TOKEN", ""),
+    ] {
+        for token in ["$(HUSH_HUSH)", "<no HUSH>", "{{ HUSH }}"] {
+            let value = format!("{token}{suffix}");
+            let error = load_values(Role::Broker, "", &[(name, &value)]).unwrap_err();
+            assert!(error.contains(name), "{error}");
+            assert!(error.contains("expanded"), "{error}");
+            assert!(!error.contains("HUSH"), "secret leaked: {error}");
+        }
     }
 }
 

@@ -14,9 +14,9 @@ use phalanx_trust::Secret;
 
 /// The maximum size of a token file in bytes, enough for two tokens and some comments.
 const FILE_LEN_MAX: usize = 4 * TOKEN_LEN_MAX;
-/// Tokens shorter than this many bytes trigger a warning.
+/// Tokens shorter than this many bytes are considered weak.
 const STRONG_LEN: usize = 16;
-/// Tokens with fewer distinct characters than this trigger a warning.
+/// Tokens with fewer distinct characters than this are considered weak.
 const STRONG_CHARACTERS: usize = 8;
 /// Common and placeholder words. A token containing any of them is considered weak.
 const WEAK_WORDS: [&str; 12] = [
@@ -35,6 +35,9 @@ const WEAK_WORDS: [&str; 12] = [
 ];
 
 /// Where a join token or management token comes from.
+///
+/// A token consists of 8 to 1,024 ASCII letters, digits and `-._~+/=`, the characters of a bearer
+/// token (RFC 6750, section 2.1). You can generate one with `openssl rand -hex 32`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum TokenSource {
@@ -73,6 +76,13 @@ pub enum TokenLoadError {
     /// A reloaded token is only the beginning of an earlier one, which would be easier to guess.
     #[error("the token file was cut off in the middle of a token")]
     Truncated,
+    /// A reload would have introduced a weak token on a node that only has strong ones.
+    #[error("the new token is easy to guess: {reason}")]
+    #[non_exhaustive]
+    Weak {
+        /// What makes the token weak.
+        reason: &'static str,
+    },
 }
 
 impl TokenLoadError {
@@ -84,7 +94,7 @@ impl TokenLoadError {
                 "check that the file exists and that this process can read it. Relative paths are \
                  resolved against the working directory"
             }
-            Self::Unusable { .. } => "generate one with `openssl rand -hex 32`",
+            Self::Unusable { .. } | Self::Weak { .. } => "generate one with `openssl rand -hex 32`",
             Self::Truncated => "restore the whole token, or generate a different one",
         })
     }
@@ -127,7 +137,8 @@ impl TokenSource {
     /// Returns a function that rereads the token file and passes any new token to `apply`, or
     /// `None` for inline tokens and pipes, which can only be read once.
     ///
-    /// If the file is invalid or truncated, the previous token stays in effect.
+    /// If the file is invalid, is truncated or would weaken a strong token, the previous token stays
+    /// in effect.
     #[doc(hidden)]
     pub fn reloader(
         self,
@@ -142,6 +153,7 @@ impl TokenSource {
             if token == current {
                 return Ok(false);
             }
+            check_not_weakened(&token, &current)?;
             if !accepted.contains(&token) {
                 accepted.push(token.clone());
             }
@@ -167,6 +179,16 @@ fn check_complete(token: Token, accepted: &[Token]) -> Result<Token, TokenLoadEr
     Ok(token)
 }
 
+/// Rejects a weak secret, such as a template's `undefined`, unless the `current` token has one too.
+/// That exception lets a cluster rotate away from a weak token.
+fn check_not_weakened(token: &Token, current: &Token) -> Result<(), TokenLoadError> {
+    let is_strong = current.expose().all(|secret| weakness(secret).is_none());
+    match token.expose().find_map(weakness) {
+        Some(reason) if is_strong => Err(TokenLoadError::Weak { reason }),
+        _ => Ok(()),
+    }
+}
+
 fn read(file: &PathBuf) -> Result<Zeroizing<String>, TokenLoadError> {
     let failed = |source| TokenLoadError::Read {
         file: file.clone(),
@@ -178,14 +200,16 @@ fn read(file: &PathBuf) -> Result<Zeroizing<String>, TokenLoadError> {
     let len = File::open(file)
         .and_then(|file| file.take(FILE_LEN_MAX as u64 + 1).read_to_end(&mut bytes))
         .map_err(failed)?;
+    let unusable = |source| TokenLoadError::Unusable {
+        file: Some(file.clone()),
+        source,
+    };
     if len > FILE_LEN_MAX {
-        return Err(TokenLoadError::Unusable {
-            file: Some(file.clone()),
-            source: format!("file is larger than {FILE_LEN_MAX} bytes, including comments").into(),
-        });
+        let cause = format!("file is larger than {FILE_LEN_MAX} bytes, including comments");
+        return Err(unusable(cause.into()));
     }
     let text = std::str::from_utf8(&bytes)
-        .map_err(|error| failed(io::Error::new(io::ErrorKind::InvalidData, error)))?;
+        .map_err(|_| unusable("file is not UTF-8 text (is it still encrypted?)".into()))?;
     Ok(Zeroizing::new(text.to_owned()))
 }
 
@@ -217,7 +241,7 @@ mod tests {
             ("change-me-before-use", true),
             ("MySecretWhichIsLong", true),
             ("abababababababababab", true),
-            ("correct horse battery staple", false),
+            ("correct-horse-battery-staple", false),
         ] {
             assert_eq!(weakness(token.as_bytes()).is_some(), is_weak, "{token}");
         }
@@ -259,6 +283,36 @@ mod tests {
         std::fs::write(file, "51c07ae9d3b8f2640a").unwrap();
         assert!(reload().unwrap());
         assert!(!reload().unwrap());
+    }
+
+    #[test]
+    fn reload_never_weakens_strong_token() {
+        let dir = tempfile::tempdir().unwrap();
+        let file = dir.path().join("token");
+        let weak = Token::new("changeme").unwrap();
+        let source = TokenSource::File(file.clone());
+        let mut reload = source.reloader(weak, drop).unwrap();
+        for (text, is_accepted) in [
+            ("changeme\n8d6bff1b2c0e4a7f93", true),
+            ("8d6bff1b2c0e4a7f93\nchangeme", true),
+            ("8d6bff1b2c0e4a7f93", true),
+            ("undefined", false),
+            ("8d6bff1b2c0e4a7f93\nundefined", false),
+            ("changeme", false),
+            ("51c07ae9d3b8f2640a", true),
+        ] {
+            std::fs::write(&file, text).unwrap();
+            assert_eq!(reload().is_ok(), is_accepted, "{text:?}");
+        }
+    }
+
+    #[test]
+    fn binary_file_is_reported_as_invalid_token() {
+        let dir = tempfile::tempdir().unwrap();
+        let file = dir.path().join("token");
+        std::fs::write(&file, b"Salted__\xff\xfe").unwrap();
+        let error = TokenSource::File(file).read().unwrap_err();
+        assert!(format!("{error:?}").contains("encrypted"), "{error:?}");
     }
 
     #[test]

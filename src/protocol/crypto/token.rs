@@ -44,34 +44,41 @@ pub enum TokenError {
         /// The secret's length in bytes.
         len: usize,
     },
+    /// A secret contains a character that isn't allowed in a bearer token.
+    #[error(
+        "token may only contain ASCII letters, digits and `-._~+/=` (is it an unexpanded template \
+         or variable, or still encrypted?)"
+    )]
+    InvalidCharacter,
+    /// There are more than two secrets.
+    #[error("expected at most two tokens, one per line")]
+    TooMany,
 }
 
 phalanx_common::debug_as_text! { TokenError; }
 
 impl Token {
     /// Parses one or two secrets, one per line. Blank lines, lines starting with `#` and
-    /// surrounding whitespace are ignored, as is anything after the second secret.
+    /// surrounding whitespace are ignored.
+    ///
+    /// Secrets are limited to the characters of a bearer token (RFC 6750, section 2.1). This rules
+    /// out most of the public strings that failed automation leaves behind, such as `<no value>` or
+    /// an encrypted file's header.
     ///
     /// # Errors
     ///
-    /// Returns a [`TokenError`] if a secret is too short or too long. The error never includes the
-    /// secret.
+    /// Returns a [`TokenError`] if a secret has an invalid character or length, or if there are
+    /// more than two. The error never includes the secret.
     pub fn new(secret: &str) -> Result<Self, TokenError> {
         // A byte order mark would turn a leading comment into a secret.
         let lines = secret.trim_start_matches('\u{feff}').lines().map(str::trim);
-        let mut lines = lines.filter(|line| !line.is_empty() && !line.starts_with('#'));
-        let first = lines.next().unwrap_or_default();
-        let second = lines.next();
-        let secrets =
-            [Some(first), second]
-                .into_iter()
-                .flatten()
-                .map(|secret| match secret.len() {
-                    len if len < TOKEN_LEN_MIN => Err(TokenError::TooShort { len }),
-                    len if len > TOKEN_LEN_MAX => Err(TokenError::TooLong { len }),
-                    _ => Ok(Zeroizing::new(secret.into())),
-                });
-        Ok(Self(secrets.collect::<Result<_, _>>()?))
+        let lines = lines.filter(|line| !line.is_empty() && !line.starts_with('#'));
+        let secrets: Arc<[_]> = lines.map(parse_secret).collect::<Result<_, _>>()?;
+        match secrets.len() {
+            0 => Err(TokenError::TooShort { len: 0 }),
+            1 | 2 => Ok(Self(secrets)),
+            _ => Err(TokenError::TooMany),
+        }
     }
 
     /// Returns the raw secrets, primary first.
@@ -96,6 +103,18 @@ impl Token {
     }
 }
 
+fn parse_secret(line: &str) -> Result<Zeroizing<Vec<u8>>, TokenError> {
+    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"-._~+/=".contains(&byte);
+    if !line.bytes().all(is_allowed) {
+        return Err(TokenError::InvalidCharacter);
+    }
+    match line.len() {
+        len if len < TOKEN_LEN_MIN => Err(TokenError::TooShort { len }),
+        len if len > TOKEN_LEN_MAX => Err(TokenError::TooLong { len }),
+        _ => Ok(Zeroizing::new(line.into())),
+    }
+}
+
 fn key(secret: &[u8]) -> hmac::Key {
     hmac::Key::new(hmac::HMAC_SHA256, secret)
 }
@@ -112,23 +131,23 @@ mod tests {
 
     #[test]
     fn join_token_proof_fails_for_other_token_or_message() {
-        let token = Token::new("correct horse battery").unwrap();
+        let token = Token::new("correct-horse-battery").unwrap();
         let proof = token.prove(b"statement");
         assert!(token.verify(b"statement", &proof));
         assert!(!token.verify(b"another", &proof));
-        let other = Token::new("correct horse batterz").unwrap();
+        let other = Token::new("correct-horse-batterz").unwrap();
         assert!(!other.verify(b"statement", &proof));
     }
 
     #[test]
     fn join_token_list_signs_with_first_and_accepts_all() {
-        let [old, new] = ["the old secret", "the new secret"].map(|one| Token::new(one).unwrap());
-        let both = Token::new("the new secret\n\n# no secret\nthe old secret\n").unwrap();
+        let [old, new] = ["the-old-secret", "the-new-secret"].map(|one| Token::new(one).unwrap());
+        let both = Token::new("the-new-secret\n\n# no secret\nthe-old-secret\n").unwrap();
         let proves = |one: &Token, to: &Token| to.verify(b"x", &one.prove(b"x"));
         assert!(proves(&old, &both) && proves(&new, &both));
         assert!(proves(&both, &new) && !proves(&both, &old));
-        assert_eq!(Token::new("the old secret\n# no secret"), Ok(old));
-        let short = Token::new("the old secret\nshort");
+        assert_eq!(Token::new("the-old-secret\n# no secret"), Ok(old));
+        let short = Token::new("the-old-secret\nshort");
         assert_eq!(short, Err(TokenError::TooShort { len: 5 }));
     }
 
@@ -157,15 +176,29 @@ mod tests {
     }
 
     #[test]
+    fn token_is_one_or_two_lines_of_bearer_characters() {
+        assert!(Token::new("azAZ09-._~+/==").is_ok());
+        for text in ["<no value>", "{{ x }}", "pässwörter", "12345678\n${NEXT}"] {
+            assert_eq!(
+                Token::new(text),
+                Err(TokenError::InvalidCharacter),
+                "{text}"
+            );
+        }
+        let three = "12345678\n".repeat(3);
+        assert_eq!(Token::new(&three), Err(TokenError::TooMany));
+    }
+
+    #[test]
     fn token_debug_output_hides_secret() {
-        let token = Token::new("correct horse battery").unwrap();
+        let token = Token::new("correct-horse-battery").unwrap();
         assert_eq!(format!("{token:?}"), "Token(..)");
     }
 
     #[test]
     fn leading_comment_is_not_a_secret() {
-        let commented = Token::new("# the cluster's join token\nthe real secret\n");
-        assert_eq!(commented, Token::new("the real secret"));
+        let commented = Token::new("# the cluster's join token\nthe-real-secret\n");
+        assert_eq!(commented, Token::new("the-real-secret"));
         let comment_only = Token::new("# the cluster's join token");
         assert_eq!(comment_only, Err(TokenError::TooShort { len: 0 }));
     }

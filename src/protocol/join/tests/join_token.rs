@@ -4,7 +4,7 @@ use super::harness::{AdmissionNetwork, generation, options};
 use super::*;
 use crate::crypto::Token;
 
-const TOKEN: &str = "correct horse battery staple";
+const TOKEN: &str = "correct-horse-battery-staple";
 
 fn world(tls: bool, tokens: [Option<&str>; 2]) -> AdmissionNetwork {
     let options = tokens
@@ -28,7 +28,7 @@ fn proofs(world: &AdmissionNetwork) -> Vec<[u8; 32]> {
 
 #[test]
 fn join_requires_matching_tokens() {
-    let other = "incorrect horse battery staple";
+    let other = "incorrect-horse-battery-staple";
     let refused_by_contact = |code| (Some(code), true);
     let rows = [
         ([None, None], (None, false)),

@@ -582,7 +582,7 @@ fn commands_skip_comments_in_tokens() {
     wait_until("the node answers", TIMEOUT, || {
         request(fixture.admin_port(0), "GET", "/startup")
     });
-    let text = format!("# Generated file\r\n\r\n  {TOKEN}\r\nthe previous token\r\n");
+    let text = format!("# Generated file\r\n\r\n  {TOKEN}\r\nthe-previous-token\r\n");
     let file = fixture.directory().join("token");
     std::fs::write(&file, format!("\u{feff}{text}")).unwrap();
     for variable in [

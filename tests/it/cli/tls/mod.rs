@@ -8,9 +8,9 @@ mod openssl;
 mod openssl_recipes;
 mod revocation;
 // Needs a separate loopback address for each broker.
+mod damaged_files;
 #[cfg(target_os = "linux")]
 mod rolling_migration;
 mod secrets;
 mod system_roots;
-mod truncated_files;
 mod unreadable_files;

@@ -16,8 +16,8 @@ use crate::transport::packet_capture::tcpdump::Tcpdump;
 const SECURITY: &str = "ZEEBE_BROKER_NETWORK_SECURITY";
 const STORE_PASSWORD: &str = "planted-store-password-4711";
 const KEY_PASSWORD: &str = "planted key password 0815";
-const TOKEN: &str = "planted%20join%20token%20161803";
-const DECODED_TOKEN: &str = "planted join token 161803";
+const TOKEN: &str = "planted%2Fjoin%2Btoken%2F161803";
+const DECODED_TOKEN: &str = "planted/join+token/161803";
 const WRONG_TOKEN: &str = "planted-wrong-token-314159";
 const WRONG_PASSWORD: &str = "planted-wrong-password-42";
 

@@ -1,5 +1,5 @@
-//! Truncates a running broker's files at the start and in the middle of every line, and checks that
-//! reloading them admits nobody who was refused before.
+//! Damages a running broker's files as failed automation would, and checks that reloading them
+//! admits nobody who was refused before.
 
 use std::fs;
 
@@ -75,6 +75,35 @@ fn truncated_token_file_admits_nobody_new() {
         broker.reload("token", &tokens);
     }
     broker.assert_new_revocations_apply();
+}
+
+#[test]
+fn placeholder_in_any_file_admits_nobody_new() {
+    const ENCRYPTED: &str = "$ANSIBLE_VAULT;1.1;AES256\n6231336539666234306139346433\n";
+    let Some(broker) = GuardedBroker::start() else {
+        return;
+    };
+    for (name, target) in [
+        ("token", "the join token"),
+        ("token", "the management port token"),
+        ("revoked", "the revocation list"),
+        ("node.pem", "the certificates"),
+        ("node.key", "the certificates"),
+        ("admin.pem", "the management port certificate"),
+        ("admin.key", "the management port certificate"),
+        ("scrapers.pem", "the management port certificate"),
+        ("broker.yaml", "the configuration"),
+    ] {
+        let original = fs::read_to_string(broker.fixture.directory().join(name)).unwrap();
+        for text in ["<no value>", "{{ x }}", "undefined", ENCRYPTED] {
+            let context = format!("{text} in {name}");
+            broker.reload(name, text);
+            assert!(broker.has_failed(target), "{context}");
+            broker.assert_outsiders_refused(&context);
+            broker.reload(name, &original);
+            assert!(!broker.has_failed(target), "{context}");
+        }
+    }
 }
 
 /// Returns the prefixes of `text` that stop before a line or halfway through it.
