@@ -380,3 +380,32 @@ fn self_signed_renewal_may_reuse_its_key() {
     let verdict = node(&[&sent[1]], &key).verify_tls_chain(&sent, PeerRole::Server, NOW);
     assert!(verdict.unwrap_err().is_outdated);
 }
+
+/// After rotating its service CA, OpenShift leaves two CAs that share a name and sign each other.
+#[test]
+fn cross_signed_old_ca_does_not_shorten_own_path() {
+    let [old_key, new_key, key] = [(); 3].map(|()| TestKey::new());
+    let ca = |not_after| CertBuilder::ca("signer", "signer").valid_until(not_after);
+    let leaf = CertBuilder::v3("node", "signer").sign(&key, &new_key);
+    let new = ca("280101000000Z").self_signed(&new_key);
+    let old_by_new = ca("260105000000Z").sign(&old_key, &new_key);
+    for not_after in ["270101000000Z", "280101000000Z", "290101000000Z"] {
+        let new_by_old = ca(not_after).sign(&new_key, &old_key);
+        for [first, second] in [[&new, &new_by_old], [&new_by_old, &new]] {
+            let context = node(&[&leaf, first, second, &old_by_new], &key);
+            assert_eq!(context.path_not_after(), context.not_after(), "{not_after}");
+        }
+    }
+}
+
+#[test]
+fn cross_signature_extends_expiring_root() {
+    let [old_key, new_key, key] = [(); 3].map(|()| TestKey::new());
+    let leaf = CertBuilder::v3("node", "old").sign(&key, &old_key);
+    let old = CertBuilder::ca("old", "old").valid_until("260105000000Z");
+    let old = old.self_signed(&old_key);
+    let old_by_new = CertBuilder::ca("old", "new").sign(&old_key, &new_key);
+    let new = CertBuilder::ca("new", "new").self_signed(&new_key);
+    let context = node(&[&leaf, &old, &old_by_new, &new], &key);
+    assert_eq!(context.path_not_after(), context.not_after());
+}
