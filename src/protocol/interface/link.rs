@@ -110,16 +110,6 @@ pub struct OpenedLink {
     pub correlation: Option<CorrelationId>,
 }
 
-impl OpenedLink {
-    /// Clears our TLS certificate, so that the handshake presents our current identity.
-    pub(crate) const fn without_our_leaf(mut self) -> Self {
-        if let LinkSecurity::Tls { our_leaf, .. } = &mut self.channel {
-            *our_leaf = None;
-        }
-        self
-    }
-}
-
 /// Error returned when a peer violates the protocol.
 ///
 /// The peer has already been refused and the connection closed, so the caller only needs to log it.

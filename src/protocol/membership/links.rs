@@ -45,6 +45,12 @@ impl Membership {
                 .close(context, link, LinkClosure::Cancel(RefusalCode::Busy));
         }
         self.links.handle_dialed(context, link, opened);
+        // A join must present the identity in our record, which no longer fits this connection.
+        if matches!(self.links.owner(link), Some(LinkOwner::OutgoingJoin))
+            && self.local.has_renewed_since(&opened.channel)
+        {
+            return self.restart_join(link);
+        }
         let echo = self.incoming.dial_back_echo(link);
         self.links.send_hello(
             context,

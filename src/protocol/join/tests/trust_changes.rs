@@ -78,9 +78,10 @@ fn join_starts_over_after_harmless_reload() {
 
 #[test]
 fn join_survives_renewal_at_any_step() {
-    for (n, peer) in [(1, 0), (0, 1)] {
+    for (n, peer, has_client_auth) in [(1, 0, false), (0, 1, false), (1, 0, true), (0, 1, true)] {
         for steps in 0.. {
             let mut world = AdmissionNetwork::tls(2);
+            world.has_client_auth = has_client_auth;
             // The check would object to an answer that crosses the joiner's `Bye`.
             world.checks_secrecy = false;
             world.start_join(1, 0);
@@ -105,6 +106,32 @@ fn join_survives_renewal_at_any_step() {
             }
         }
     }
+}
+
+#[test]
+fn join_survives_two_renewals_while_dialing() {
+    let mut world = AdmissionNetwork::tls(2);
+    world.has_client_auth = true;
+    world.start_join(1, 0);
+    world.renew_before_tls(1);
+    let new = world.renew_before_tls(1);
+    world.nodes[0].also_trusts = Some(new.clone());
+    world.nodes[1].also_trusts = world.nodes[1].trust.replace(new);
+    world.run();
+    assert_eq!(world.outcomes(1).last(), Some(&JoinOutcome::Joined));
+    assert_eq!(world.refusals_by(0), []);
+}
+
+/// A refusal would make the contact point believe that the process at the old address is gone.
+#[test]
+fn old_address_check_survives_renewal() {
+    let mut world = AdmissionNetwork::tls(2);
+    world.has_client_auth = true;
+    world.nodes[1].also_trusts = Some(world.renew_before_tls(0));
+    let timeout = Duration::from_secs(1);
+    world.dial(0, 1, LinkOwner::OldAddress { timeout });
+    assert_eq!(world.refusals_by(1), []);
+    assert!(world.sent(1).contains(&"Hello"));
 }
 
 #[test]
