@@ -65,6 +65,7 @@ fn base() -> Setup {
         rollout: None,
         tcp_cut: None,
         has_join_token: false,
+        has_client_auth: false,
         has_two_releases: false,
         imitated_bug: None,
     }

@@ -66,6 +66,8 @@ pub(super) struct Setup {
     /// The links on which TCP is cut once the cluster has recovered.
     pub(super) tcp_cut: Option<LinkSet>,
     pub(super) has_join_token: bool,
+    /// Whether TLS handshakes require a client certificate.
+    pub(super) has_client_auth: bool,
     /// Whether each node randomly runs either the current or the next release when it starts.
     /// The next release can only be imitated in plaintext clusters without a join token.
     pub(super) has_two_releases: bool,
@@ -176,6 +178,7 @@ impl Setup {
             rollout: None,
             tcp_cut: None,
             has_join_token: SimRng::new(seed, "join token").below(3) == 0,
+            has_client_auth: SimRng::new(seed, "client auth").below(3) == 0,
             has_two_releases: rng.below(2) == 0,
             imitated_bug: None,
         };
