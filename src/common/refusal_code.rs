@@ -107,7 +107,7 @@ codes! {
     HandshakeTimeout = 18 transient,
     /// Nothing is responding at the address.
     Unreachable = 19 transient,
-    /// The node is overloaded. Try again later.
+    /// The node is overloaded, or is waiting for its own id to become free. Try again later.
     Busy = 20 transient,
     /// The sender is not currently a member and must join first.
     JoinFirst = 21 transient,

@@ -181,8 +181,8 @@ const fn row(code: RefusalCode) -> (&'static str, &'static str, Option<&'static 
             None,
         ),
         RefusalCode::Busy => (
-            "the refusing node is overloaded",
-            "wait for the automatic retry",
+            "the refusing node is overloaded, or is waiting for its own id to become free",
+            "wait for the automatic retry. If this persists, run `phalanx status` on that node",
             None,
         ),
         RefusalCode::JoinFirst => (

@@ -30,6 +30,7 @@ impl Membership {
             links: &mut self.links,
             identities: &mut self.identities,
             cluster: &mut self.cluster,
+            discovery: &self.discovery,
         }
     }
 

@@ -4,6 +4,7 @@ mod advertised_address;
 mod cluster_origin;
 mod concurrent_start;
 mod contact_points;
+mod duplicate_id;
 mod new_key;
 mod overlapping_ids;
 mod pod_churn;
