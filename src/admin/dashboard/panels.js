@@ -37,15 +37,20 @@ function drawMembers(view) {
   const certificates = new Map(allCertificates(view).map((certificate) => [certificate.member, certificate]));
   const members = [...topology.members].sort((a, b) => RANK[a.state] - RANK[b.state] || byName(a.id, b.id));
   const accusers = new Map(topology.suspicions.map(({ member, by }) => [member, by]));
-  draw("members", [members, topology.links, topology.suspicions, [...certificates]], () => {
+  // A node that is cut off can take minutes to notice that each member is unreachable.
+  const isCutOff = view.diagnosis.problems.some(({ code }) => code === "CutOff");
+  draw("members", [members, isCutOff, topology.links, topology.suspicions, [...certificates]], () => {
     const titles = ["Member", "State", "Round trip", "Probes lost", "Certificate", "Connection", "Address"].filter((title) => title !== "Certificate" || certificates.size);
     const head = el("thead", { role: "rowgroup" }, el("tr", { role: "row" }, ...titles.map((title) => el("th", { scope: "col", role: "columnheader" }, title))));
-    const rows = members.map((member) => el("tr", { role: "row", "data-member": member.id }, ...cells(member, links.get(member.id), certificates, accusers.get(member.id))));
+    const rows = members.map((member) => {
+      const isStale = isCutOff && !member.self;
+      return el("tr", { role: "row", class: isStale && "stale", "data-member": member.id }, ...cells(member, links.get(member.id), certificates, accusers.get(member.id), isStale));
+    });
     return [head, el("tbody", { role: "rowgroup" }, ...rows)];
   });
 }
 
-function cells(member, link, certificates, accusers) {
+function cells(member, link, certificates, accusers, isStale) {
   const cell = (label, kind, ...children) => el("td", { role: "cell", "data-label": label, class: children.length ? kind : "none" }, ...(children.length ? children : ["–"]));
   const { probes, connections = [] } = link ?? {};
   const lost = probes?.probes ? probes.lost / probes.probes : 0;
@@ -55,7 +60,7 @@ function cells(member, link, certificates, accusers) {
   const cause = accusers?.length ? `suspected by ${list(accusers)}` : member.death?.text;
   const found = [
     cell("Member", null, el("b", {}, member.id), " ", el("small", {}, member.self ? `${member.role}, this node` : member.role)),
-    cell("State", null, el("span", { class: "state" }, sign(member.state), el("b", {}, member.state), el("small", {}, lasting(member.since))), cause ? el("small", { class: "cause" }, cause) : null),
+    cell("State", null, el("span", { class: "state" }, sign(member.state), el("b", {}, member.state), el("small", {}, lasting(member.since), isStale ? " (may be out of date)" : null)), cause ? el("small", { class: "cause" }, cause) : null),
     cell("Round trip", null, ...trip),
     cell("Probes lost", lost > 0.2 ? "bad" : lost > 0.02 ? "poor" : null, ...(probes?.probes ? [el("b", {}, percent(probes.lost, probes.probes)), " ", el("small", {}, `${probes.lost} of ${probes.probes}`)] : [])),
     cell("Connection", null, ...(connections.length ? [el("small", { title: tls?.cipher_suite }, tls ? `TLS 1.3, ${tls.key_exchange}` : "plaintext")] : [])),

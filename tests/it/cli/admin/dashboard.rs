@@ -351,6 +351,45 @@ fn browser_dashboard_withdraws_outdated_verdicts() {
 
 #[ignore = "slow; run by `.ci/run book`"]
 #[test]
+fn browser_dashboard_marks_members_as_stale_while_cut_off() {
+    let Some(page) = BrowserPage::open() else {
+        return;
+    };
+    let fixture = BrokerFixture::new(4);
+    let brokers = fixture.start_cluster(&[const { BrokerSecurity::Plain }; 4]);
+    page.emulate("light", Viewport::DESKTOP);
+    visit(&page, &fixture);
+    let wait_for_rows = |marked: &str, green: &str| {
+        let expected = serde_json::json!({ "marked": marked, "green": green });
+        wait_until(&format!("the rows are {expected}"), TIMEOUT, || {
+            let rows = page.run(
+                "const rows = [...members.querySelectorAll('tbody tr')];
+                const ids = (test) => rows.filter(test).map((row) => row.dataset.member).sort().join();
+                const colour = (parent) => getComputedStyle(parent.querySelector('i')).backgroundColor;
+                return {
+                    marked: ids((row) => row.innerText.includes('may be out of date')),
+                    green: ids((row) => colour(row) === colour(document.querySelector('.legend'))),
+                }",
+            );
+            (rows == expected)
+                .then_some(())
+                .ok_or_else(|| rows.to_string())
+        });
+    };
+
+    // Broker 1 keeps running, so that one of the marked members is always listed as alive.
+    for broker in &brokers[2..] {
+        broker.process.stop();
+    }
+    page.wait_for("#verdict", "This node may be cut off");
+    wait_for_rows("1,2,3", "0");
+
+    brokers[2].signal("CONT");
+    wait_for_rows("", "0,1,2");
+}
+
+#[ignore = "slow; run by `.ci/run book`"]
+#[test]
 fn browser_dashboard_keeps_token_in_session_storage() {
     let Some(page) = BrowserPage::open() else {
         return;
