@@ -4,12 +4,12 @@
 //! a suspicion or death is attributed to the faults that explain it best (see [`Relevance`]), so
 //! harmless packet loss isn't blamed for a simultaneous crash.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use serde::Serialize;
 
-use crate::model::nodes::NodeId;
+use crate::model::nodes::{NodeId, components};
 use crate::scenario::{PlannedFault, ScenarioCase};
 use crate::transcript::{ObservedChange, ProcessState, Transcript, TranscriptEntry};
 use phalanx_gossip::member::{Generation, MemberState, MemberVersion};
@@ -21,6 +21,19 @@ const AFTERMATH: Duration = Duration::from_secs(10);
 
 /// An observer and the member it observes.
 type Pair = (NodeId, NodeId);
+
+/// The side of a partition that detected it well before the rest of the cluster. If several sides
+/// did so at about the same time, they count as one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+pub struct EarlyDetection {
+    /// The number of nodes on this side.
+    pub nodes: usize,
+    /// The number of nodes on all sides.
+    pub out_of: usize,
+    /// The time from the start of the fault until this side had marked all of its lost members as
+    /// dead or left.
+    pub after_ms: u64,
+}
 
 /// One fault and the cluster's reaction to it. Anything that never happened is `None`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
@@ -40,6 +53,8 @@ pub struct FaultImpact {
     pub suspected_after_ms: Option<u64>,
     /// The time from the start of the fault until a member was first declared dead.
     pub first_death_after_ms: Option<u64>,
+    /// Set if a partition's sides detected it at clearly different times.
+    pub known_early: Option<EarlyDetection>,
     /// The time from the start of the fault until every node had marked all of its lost members as
     /// dead or left.
     pub known_to_all_after_ms: Option<u64>,
@@ -72,12 +87,19 @@ impl FaultImpact {
         if let Some(suspected) = self.suspected_after_ms {
             parts.push(after("first suspected", suspected));
         }
-        match (self.known_to_all_after_ms, self.first_death_after_ms) {
-            (Some(known), _) => parts.push(after("known to all", known)),
-            (None, Some(death)) => parts.push(after("first death", death)),
-            (None, None) if parts.is_empty() => parts.push("raised no suspicion".to_owned()),
-            (None, None) => parts.push("no deaths".to_owned()),
-        }
+        let early = self.known_early.map(|side| {
+            let event = format!("known to {} of {} nodes", side.nodes, side.out_of);
+            after(&event, side.after_ms)
+        });
+        let detection = match (early, self.known_to_all_after_ms, self.first_death_after_ms) {
+            (Some(early), Some(known), _) => early + &after(" and to all", known),
+            (Some(early), None, _) => early + " but not to the rest",
+            (None, Some(known), _) => after("known to all", known),
+            (None, None, Some(death)) => after("first death", death),
+            (None, None, None) if parts.is_empty() => "raised no suspicion".to_owned(),
+            (None, None, None) => "no deaths".to_owned(),
+        };
+        parts.push(detection);
         match self.recovered_after_ms {
             _ if self.lasted_ms.is_none() || self.ended_unnoticed() => {}
             Some(0) => parts.push("no recovery needed".to_owned()),
@@ -176,6 +198,7 @@ pub fn fault_impacts(
         replay.apply_edge(at, edge, index);
     }
     for tracker in &mut replay.trackers {
+        tracker.impact.known_early = tracker.early_detection(end);
         tracker.impact.stopped_early = end < case.scenario.duration.0;
     }
     merge_unnoticed_repetitions(replay.trackers)
@@ -237,6 +260,8 @@ struct Tracker<'a> {
     phase: Phase,
     /// Separated pairs whose observer hasn't noticed the loss yet.
     unaware: BTreeSet<Pair>,
+    /// How long each observer took to notice all of its losses.
+    aware_after_ms: BTreeMap<NodeId, u64>,
     /// Pairs in which this fault has caused the observer to stop seeing the member as alive.
     unrecovered: BTreeSet<Pair>,
     impact: FaultImpact,
@@ -276,9 +301,46 @@ impl Tracker<'_> {
 
     fn mark_aware(&mut self, now: Duration, pair: Pair) {
         let is_ongoing = self.phase == Phase::Active || self.unrecovered.contains(&pair);
-        if is_ongoing && self.unaware.remove(&pair) && self.unaware.is_empty() {
+        if !is_ongoing || !self.unaware.remove(&pair) {
+            return;
+        }
+        let (observer, _) = pair;
+        let own_pairs = (observer, NodeId(0))..=(observer, NodeId(u32::MAX));
+        if self.unaware.range(own_pairs).next().is_none() {
+            self.aware_after_ms.insert(observer, self.since_start(now));
+        }
+        if self.unaware.is_empty() {
             self.impact.known_to_all_after_ms = Some(self.since_start(now));
         }
+    }
+
+    /// Compares the sides' detection times once the run has reached its `end`.
+    fn early_detection(&self, end: Duration) -> Option<EarlyDetection> {
+        let mut observers: Vec<_> = self.unaware.iter().map(|(observer, _)| *observer).collect();
+        observers.dedup();
+        observers.extend(self.aware_after_ms.keys());
+        let out_of = observers.len();
+        let sides = components(observers, |one, other| self.fault.separates(one, other));
+        let aware_sides = sides.iter().filter_map(|side| {
+            let mut times = side.iter().map(|node| self.aware_after_ms.get(node));
+            let last = times.try_fold(0, |last, time| Some(last.max(*time?)))?;
+            Some((last, side.len()))
+        });
+
+        // Probe order alone makes equal sides differ, so allow 50% or ten seconds of slack.
+        let (first, _) = aware_sides.clone().min()?;
+        let cutoff = first + (first / 2).max(10_000);
+        let (after_ms, nodes) = aware_sides
+            .filter(|(time, _)| *time <= cutoff)
+            .reduce(|(last, sum), (time, len)| (last.max(time), sum + len))?;
+        // A side that never found out is only late if the fault lasted long enough to tell.
+        let waited = self.impact.known_to_all_after_ms.or(self.impact.lasted_ms);
+        let waited = waited.unwrap_or_else(|| self.since_start(end));
+        (nodes < out_of && waited > cutoff).then_some(EarlyDetection {
+            nodes,
+            out_of,
+            after_ms,
+        })
     }
 
     fn mark_recovered(&mut self, now: Duration, pair: Pair) {
@@ -349,6 +411,7 @@ impl<'a> Replay<'a> {
             fault,
             phase: Phase::Upcoming,
             unaware: BTreeSet::new(),
+            aware_after_ms: BTreeMap::new(),
             unrecovered: BTreeSet::new(),
             impact: FaultImpact {
                 entry: fault.entry,
@@ -528,11 +591,25 @@ mod tests {
             times: 1,
             suspected_after_ms: Some(times(MemberState::Suspect)[0] - 10_000),
             first_death_after_ms: Some(deaths[0] - 10_000),
+            known_early: None,
             known_to_all_after_ms: Some(deaths[11] - 10_000),
             recovered_after_ms: Some(times(MemberState::Alive).last().unwrap() - 40_000),
             stopped_early: false,
         };
         assert_eq!(impacts, [expected]);
+    }
+
+    #[test]
+    fn majority_time_is_kept_when_isolated_node_never_catches_up() {
+        let (impacts, runner) = simulate("{at: 10s, isolate: n5, for: 18s}", "");
+        let transcript = runner.network().transcript();
+        let deaths = transcript
+            .changes()
+            .filter(|it| it.subject == NodeId(4) && it.to.state == MemberState::Dead);
+        let last = millis(transcript.elapsed(deaths.last().unwrap().at));
+        let took = format_millis(last - 10_000);
+        let expected = format!("known to 4 of 5 nodes after {took} but not to the rest");
+        assert!(impacts[0].effect().contains(&expected), "{impacts:?}");
     }
 
     #[test]

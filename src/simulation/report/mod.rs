@@ -29,7 +29,7 @@ use std::time::Duration;
 use super::scenario::{ExpectationLine, FaultSpan, ScenarioFailure, TlsUsage};
 use super::transcript::Transcript;
 use data::data;
-pub use impact::{FaultImpact, fault_impacts};
+pub use impact::{EarlyDetection, FaultImpact, fault_impacts};
 pub use refusals::{RefusedJoins, TimelineRow, refused_joins, timeline_rows};
 #[doc(hidden)]
 pub use sweep::summarize_impacts;

@@ -55,6 +55,7 @@ fn reactions(occurrences: &[&FaultImpact]) -> Vec<String> {
         ))
     };
     let deaths = times(|it| it.first_death_after_ms);
+    let early = times(|it| Some(it.known_early?.after_ms));
     let known = times(|it| it.known_to_all_after_ms);
     let recoveries = times(|it| it.recovered_after_ms.filter(|took| *took > 0));
     let unrecovered = occurrences
@@ -67,6 +68,7 @@ fn reactions(occurrences: &[&FaultImpact]) -> Vec<String> {
     } else if known.is_empty() {
         lines.push("no deaths".to_owned());
     }
+    lines.extend(line("known earlier to one side", &early));
     lines.extend(line("known to all", &known));
     lines.extend(line("recovery", &recoveries));
     for stopped_early in [false, true] {

@@ -175,6 +175,32 @@ timeline: [{at: 10s, every: 10s, times: 7, crash: n3, for: 2s}]
 }
 
 #[test]
+fn every_output_shows_when_each_side_knew() {
+    let dir = TempDir::new().unwrap();
+    let scenario = "{nodes: {count: 5}, timeline: [{at: 10s, isolate: n5, for: 1m}]}";
+    fs::write(dir.path().join("a.yaml"), scenario).unwrap();
+    let print = |flag, value| simulate(dir.path(), &["a.yaml", flag, value]).stdout;
+
+    let printed = print("--report", ".");
+    let both = r"known to 4 of 5 nodes after (\S+) s and to all after (\S+) s";
+    let both = regex_lite::Regex::new(both).unwrap();
+    let times = both.captures(&printed).expect(&printed);
+    let page = fs::read_to_string(dir.path().join("a-1.html")).unwrap();
+    assert!(page.contains(&times[0]));
+
+    let json: Value = serde_json::from_str(&print("--format", "json")).unwrap();
+    let impact = &json["timeline"][0];
+    let early = &impact["known_early"];
+    assert_eq!([&early["nodes"], &early["out_of"]], [4, 5]);
+    let secs = |millis: &Value| ((millis.as_f64().unwrap() / 100.0).round() / 10.0).to_string();
+    assert_eq!(secs(&early["after_ms"]), times[1]);
+    assert_eq!(secs(&impact["known_to_all_after_ms"]), times[2]);
+
+    let sweep = print("--seeds", "1..2");
+    assert!(sweep.contains("known earlier to one side: "), "{sweep}");
+}
+
+#[test]
 fn every_output_shows_mode_and_refusal() {
     let dir = TempDir::new().unwrap();
     let scenario = "\
