@@ -169,11 +169,11 @@ pub(crate) type NodeNameFn<'n> = &'n dyn Fn(NodeId) -> &'n str;
 const NAMES_MAX: usize = 8;
 
 impl NodeSet {
-    fn describe(&self, name: NodeNameFn<'_>) -> String {
+    fn describe(&self, name: NodeNameFn<'_>, separator: &str) -> String {
         let names: Vec<_> = self.iter().map(name).collect();
         match names.len() {
-            ..=NAMES_MAX => names.join(", "),
-            len => format!("{}, … ({len})", names[..NAMES_MAX].join(", ")),
+            ..=NAMES_MAX => names.join(separator),
+            len => format!("{}{separator}… ({len})", names[..NAMES_MAX].join(separator)),
         }
     }
 }
@@ -181,14 +181,23 @@ impl NodeSet {
 impl LinkSet {
     /// Describes the links for the transcript.
     pub(crate) fn describe(&self, name: NodeNameFn<'_>) -> String {
-        let of = |nodes: &NodeSet| nodes.describe(name);
+        let of = |nodes: &NodeSet| nodes.describe(name, ", ");
         match self {
             Self::Across(NodeGroups(groups)) => {
                 let groups: Vec<_> = groups.iter().map(of).collect();
                 format!("between {}", groups.join(" | "))
             }
             Self::All => "everywhere".into(),
-            Self::Between(one, other) => format!("between {} | {}", of(one), of(other)),
+            Self::Between(one, other) => {
+                // A node in both sets, such as an isolated node, forms a side of its own.
+                let mut sides = vec![
+                    of(&NodeSet(&one.0 - &other.0)),
+                    NodeSet(&one.0 & &other.0).describe(name, " | "),
+                    of(&NodeSet(&other.0 - &one.0)),
+                ];
+                sides.retain(|side| !side.is_empty());
+                format!("between {}", sides.join(" | "))
+            }
             Self::Into(nodes) => format!("into {}", of(nodes)),
             Self::OneWay { from, to } => format!("from {} to {}", of(from), of(to)),
             Self::OutOf(nodes) => format!("out of {}", of(nodes)),

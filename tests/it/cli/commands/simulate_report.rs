@@ -104,6 +104,34 @@ fn browser_renders_simulation_report_timeline() {
     );
 }
 
+/// Simulates a fault and returns the path to the report.
+fn report_fault(dir: &TempDir, nodes: usize, fault: &str) -> PathBuf {
+    let scenario = format!(
+        "nodes: {{count: {nodes}}}\ntimeline: [{{at: 5s, {fault}, for: 1s}}]\n\
+         duration: 7s\nexpect: {{only_invariants: true}}"
+    );
+    std::fs::write(dir.path().join("a.yaml"), scenario).unwrap();
+    let output = isolated_command(env!("CARGO_BIN_EXE_phalanx"))
+        .current_dir(dir)
+        .args(["simulate", "a.yaml", "--report", "."])
+        .output()
+        .unwrap();
+    assert!(output.status.success(), "{output:?}");
+    dir.path().join("a-1.html")
+}
+
+#[test]
+fn isolation_label_omits_node_from_other_side() {
+    let dir = TempDir::new().unwrap();
+    for (fault, label) in [
+        ("isolate: n4", "cut between n4 | n1, n2, n3\""),
+        ("isolate: n3..n4", "cut between n3 | n4 | n1, n2\""),
+    ] {
+        let page = std::fs::read_to_string(report_fault(&dir, 4, fault)).unwrap();
+        assert!(page.contains(label), "expected {label} for {fault}");
+    }
+}
+
 /// A three-node scenario that expects n3 to die even though nothing happens to it.
 const FAILING_SCENARIO: &str = "\
 version: 1
