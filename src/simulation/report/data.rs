@@ -3,6 +3,8 @@
 //! Times are in microseconds since the start of the run, and nodes are numbered in the order they
 //! were added.
 
+use std::cmp::Reverse;
+
 use serde_json::{Value, json};
 
 use super::timeline::ChartSeries;
@@ -15,6 +17,8 @@ use crate::transcript::{FaultPhase, PacketOutcome, Transcript, TranscriptEntry};
 const LINES_MAX: usize = 20_000;
 /// The maximum number of messages in a report. The report notes when any were omitted.
 const MESSAGES_MAX: usize = 200_000;
+/// The largest cluster whose lanes stay in node order.
+const UNSORTED_LANES_MAX: usize = 12;
 
 pub(super) fn data(transcript: &Transcript, meta: &HtmlReportMeta<'_>) -> Value {
     let last = transcript
@@ -54,6 +58,7 @@ pub(super) fn data(transcript: &Transcript, meta: &HtmlReportMeta<'_>) -> Value 
         "views": meta.views,
         "shown_until": meta.shown_until.map(micros),
         "lanes": series.lanes,
+        "lane_order": lane_order(transcript, meta),
         "observers": series.observers,
         "curve": series.convergence,
         // Each entry is `[time, mark, text]`.
@@ -113,6 +118,33 @@ fn fault_spans(transcript: &Transcript, meta: &HtmlReportMeta<'_>) -> Vec<Value>
             })
         })
         .collect()
+}
+
+/// Orders the nodes from top to bottom. A large cluster is sorted by how many of each node's links
+/// the faults affect, so crashed nodes and a partition's smaller side come first.
+fn lane_order(transcript: &Transcript, meta: &HtmlReportMeta<'_>) -> Vec<usize> {
+    let count = transcript.names().len();
+    let mut order: Vec<_> = (0..count).collect();
+    if count <= UNSORTED_LANES_MAX {
+        return order;
+    }
+    let nodes = || (0..).map(NodeId).take(count);
+    let mut affected = vec![0; count];
+    for node in meta.fault_spans.iter().flat_map(|span| &span.nodes) {
+        affected[node.index()] += count - 1;
+    }
+    for entry in transcript.entries() {
+        if let TranscriptEntry::Fault { phase, .. } = entry
+            && let FaultPhase::Begins { rule, .. } = phase
+        {
+            let is_hit = |a, b| rule.links.contains(a, b) || rule.links.contains(b, a);
+            for node in nodes() {
+                affected[node.index()] += nodes().filter(|peer| is_hit(node, *peer)).count();
+            }
+        }
+    }
+    order.sort_by_key(|node| Reverse(affected[*node]));
+    order
 }
 
 /// Returns the event list and its untruncated length. If the list is too long, the oldest view

@@ -103,7 +103,7 @@ function legend() {
 function layout() {
   const width = Math.max(480, byId("chart").clientWidth);
   const count = data.nodes.length;
-  const stacked = count <= 12 ? 32 : count <= 40 ? 20 : count <= 200 ? 8 : 3;
+  const stacked = count <= 12 ? 32 : 20;
   const lane = (showsObservers ? activityHeight + rowHeight * (count - 1) + laneGap : stacked) + quorumHeight;
   const bars = 22 + 16 * (rows.length);
   const curve = bars + 14;
@@ -111,7 +111,8 @@ function layout() {
   const span = Math.max(1, view.to - view.from);
   const x = (at) => left + (width - left - right) * (at - view.from) / span;
   const at = (pixel) => view.from + span * (pixel - left) / (width - left - right);
-  return { width, lane, curve, lanes, x, at, bottom: lanes + lane * data.nodes.length };
+  const top = (node) => lanes + lane * data.lane_order.indexOf(node);
+  return { width, lane, curve, lanes, top, x, at, bottom: lanes + lane * data.nodes.length };
 }
 
 function draw() {
@@ -127,7 +128,7 @@ function draw() {
     (showsObservers ? ", one row per observer." : ". Mixed colours mean they disagree."));
   /* Faults are drawn first so that their bands don't tint the lanes. */
   data.faults.forEach((fault) => drawFault(svg, geometry, fault));
-  data.nodes.forEach((_, node) => drawLane(svg, geometry, node));
+  data.lane_order.forEach((node) => drawLane(svg, geometry, node));
   drawFailure(svg, geometry);
   drawMessages(svg, geometry);
   listen(svg, geometry);
@@ -158,7 +159,7 @@ function drawFault(svg, geometry, fault) {
   if (from + 4 + letterWidth * fault.text.length < geometry.x(nextInRow.get(fault))) make(svg, "text", { x: from + 4, y: y + 11 }, fault.text);
   const touched = fault.nodes.length ? fault.nodes : [...data.nodes.keys()];
   for (const node of data.nodes.length > 200 ? [] : touched) {
-    make(svg, "rect", { class: "band", x: from, y: geometry.lanes + geometry.lane * node, width, height: geometry.lane });
+    make(svg, "rect", { class: "band", x: from, y: geometry.top(node), width, height: geometry.lane });
   }
 }
 
@@ -177,16 +178,13 @@ function drawCurve(svg, geometry) {
 }
 
 function drawLane(svg, geometry, node) {
-  const top = geometry.lanes + geometry.lane * node, gap = showsObservers ? laneGap : geometry.lane > 4 ? 3 : 0;
+  const top = geometry.top(node), gap = showsObservers ? laneGap : 3;
   const height = geometry.lane - quorumHeight - gap;
-  if (geometry.lane >= 8 || node % 50 === 0) {
-    const name = make(svg, "text", { class: view.node === node ? "name chosen" : "name", x: 4,
-      y: top + (showsObservers ? activityHeight + 11 : Math.min(14, height + 4)),
-      "font-size": geometry.lane < 20 ? 8 : 12, tabindex: 0, role: "button" }, nameOf(node));
-    const choose = () => { view.node = view.node === node ? null : node; byId("transcript").open = true; draw(); };
-    name.addEventListener("click", choose);
-    name.addEventListener("keydown", (event) => { if (event.key === "Enter") choose(); });
-  }
+  const name = make(svg, "text", { class: view.node === node ? "name chosen" : "name", x: 4,
+    y: top + (showsObservers ? activityHeight + 11 : 14), tabindex: 0, role: "button" }, nameOf(node));
+  const choose = () => { view.node = view.node === node ? null : node; byId("transcript").open = true; draw(); };
+  name.addEventListener("click", choose);
+  name.addEventListener("keydown", (event) => { if (event.key === "Enter") choose(); });
   if (showsObservers) drawObserverRows(svg, geometry, node, top);
   else drawStackedStates(svg, geometry, node, top, height);
   eachSpan(data.quorums[node], (from, to, [, status]) => {
@@ -274,7 +272,7 @@ function drawMessages(svg, geometry) {
     return;
   }
   count.textContent = `${inView.length} messages in view${earlier}`;
-  const y = (node) => geometry.lanes + geometry.lane * (node + .4);
+  const y = (node) => geometry.top(node) + .4 * geometry.lane;
   for (const [at, from, to, kind, length, arrives] of inView) {
     const isLost = arrives === null, end = isLost ? at + (view.to - view.from) / 100 : arrives;
     const line = make(svg, "line", { class: isLost ? "message lost" : "message", x1: geometry.x(at), y1: y(from),
@@ -305,7 +303,7 @@ function listen(svg, geometry) {
     }
     const box = svg.getBoundingClientRect();
     const row = (event.clientY - box.top) * (geometry.bottom + 6) / box.height - geometry.lanes;
-    point(geometry.at(now), Math.floor(row / geometry.lane));
+    point(geometry.at(now), data.lane_order[Math.floor(row / geometry.lane)]);
   });
   svg.addEventListener("pointerup", (event) => {
     if (start === null) return;
@@ -319,7 +317,7 @@ function listen(svg, geometry) {
 
 function point(at, node) {
   let text = `${seconds(Math.round(at))}: ${(100 * valueAt(data.curve, at)[1]).toFixed(1)} % of views are correct`;
-  if (node >= 0 && node < data.nodes.length) {
+  if (node !== undefined) {
     const [, [alive, suspect, dead, gone]] = valueAt(data.lanes[node], at);
     const activity = { up: "running", down: "not running", paused: "paused" }[valueAt(data.activities[node], at)[1]];
     text += `; ${nameOf(node)} is ${activity}, seen as alive by ${alive}, suspect by ${suspect}, dead by ${dead} and left by ${gone}`;

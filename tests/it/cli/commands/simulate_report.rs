@@ -9,6 +9,7 @@ use phalanx_test_support::isolated_command;
 use tempfile::TempDir;
 
 use crate::support::browser::HeadlessBrowser;
+use crate::support::webdriver::{BrowserPage, Viewport};
 
 /// Runs five nodes for 60 s. Two are partitioned off from 5 s to 35 s, and one crashes at 45 s.
 fn partitioned_run() -> Network {
@@ -130,6 +131,51 @@ fn isolation_label_omits_node_from_other_side() {
         let page = std::fs::read_to_string(report_fault(&dir, 4, fault)).unwrap();
         assert!(page.contains(label), "expected {label} for {fault}");
     }
+}
+
+#[ignore = "slow; run by `.ci/run book`"]
+#[test]
+fn browser_report_puts_affected_nodes_first_when_large() {
+    let Some(page) = BrowserPage::open() else {
+        return;
+    };
+    let dir = TempDir::new().unwrap();
+    for (nodes, fault, first) in [
+        (12, "crash: n12", "n1 n2 n3"),
+        (13, "crash: n13", "n13 n1 n2"),
+        (13, "isolate: n13", "n13 n1 n2"),
+        (13, "partition: [n1..n11, n12..n13]", "n12 n13 n1"),
+    ] {
+        let report = report_fault(&dir, nodes, fault);
+        page.navigate(&format!("file://{}", report.display()));
+        let top = page.run(
+            "const names = [...document.querySelectorAll('.name')].sort((a, b) => a.getBBox().y - b.getBBox().y);
+            const clientY = names[0].getBoundingClientRect().y + 8;
+            document.querySelector('svg').dispatchEvent(new PointerEvent('pointermove', { clientY }));
+            return names.slice(0, 3).map((name) => name.textContent).join(' ')",
+        );
+        assert_eq!(top, first, "{fault}");
+        let (hovered, _) = first.split_once(' ').unwrap();
+        page.wait_for("#pointer", &format!("; {hovered} is "));
+    }
+}
+
+#[ignore = "slow; run by `.ci/run book`"]
+#[test]
+fn browser_report_labels_never_overlap() {
+    let Some(page) = BrowserPage::open() else {
+        return;
+    };
+    let dir = TempDir::new().unwrap();
+    let report = report_fault(&dir, 50, "isolate: n50");
+    page.emulate("light", Viewport::DESKTOP);
+    page.navigate(&format!("file://{}", report.display()));
+    let counts = page.run(
+        "const boxes = [...document.querySelectorAll('svg text')].map((text) => text.getBoundingClientRect());
+        const overlap = (a, b) => a !== b && a.left < b.right && b.left < a.right && a.top < b.bottom && b.top < a.bottom;
+        return { names: document.querySelectorAll('.name').length, overlapping: boxes.filter((a) => boxes.some((b) => overlap(a, b))).length }",
+    );
+    assert_eq!(counts, serde_json::json!({ "names": 50, "overlapping": 0 }));
 }
 
 /// A three-node scenario that expects n3 to die even though nothing happens to it.
