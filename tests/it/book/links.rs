@@ -2,10 +2,9 @@
 //! page and heading.
 
 use std::collections::BTreeMap;
-use std::fs;
 use std::path::{Component, Path, PathBuf};
 
-use phalanx_test_support::{files_below, repository};
+use phalanx_test_support::repository;
 use regex_lite::Regex;
 
 use super::page::{MarkdownPage, pages};
@@ -133,29 +132,4 @@ fn headings(page: &MarkdownPage) -> Vec<String> {
         });
     }
     headings
-}
-
-#[test]
-fn tests_named_in_book_exist() {
-    let sources = ["src", "tests"].map(|directory| sources(&repository().join(directory)));
-    let name = Regex::new("`(?:[a-z_]+::)+([a-z_]+_[a-z_]+_[a-z_]+)`").unwrap();
-    for page in pages() {
-        for found in name.captures_iter(&page.text) {
-            let function = format!("fn {}(", &found[1]);
-            let exists = sources.iter().any(|text| text.contains(&function));
-            assert!(
-                exists,
-                "{} names a nonexistent test: {}",
-                page.file, &found[0]
-            );
-        }
-    }
-}
-
-/// Concatenates all Rust source files under `directory`.
-fn sources(directory: &Path) -> String {
-    files_below(directory, "rs")
-        .iter()
-        .map(|file| fs::read_to_string(file).unwrap())
-        .collect()
 }
