@@ -517,7 +517,9 @@ fn shipped_scenarios_are_valid_and_uniquely_named() {
     for file in files_below(&repository().join("simulations"), "yaml") {
         let loaded = LoadedScenario::load(&file).unwrap_or_else(|error| panic!("{error}"));
         let earlier = names.insert(loaded.scenario.name.clone(), file.clone());
-        assert_eq!(earlier, None, "{}", file.display());
+        if let Some(earlier) = earlier {
+            panic!("rename {file:?}, since {earlier:?} has the same name");
+        }
         assert!(
             !loaded.scenario.expect.finally.is_empty(),
             "{} should have a `finally` expectation",
