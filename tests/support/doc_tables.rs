@@ -2,22 +2,23 @@
 
 use std::{env, fs};
 
+use crate::{read_between, read_file, repository};
+
 /// Asserts that `page` contains `expected` between the markers for `name`. With `UPDATE_DOCS=1`,
 /// updates the page instead.
+#[track_caller]
 pub fn assert_doc_table(page: &str, name: &str, expected: &str) {
-    let file = crate::repository().join(page);
-    let text = fs::read_to_string(&file).unwrap();
     let begin = format!("<!-- {name}: written by a test -->\n");
     let end = format!("<!-- end of {name} -->\n");
-    let (head, rest) = text.split_once(&begin).unwrap();
-    let (_, tail) = rest.split_once(&end).unwrap();
-    let expected = format!("{head}{begin}{expected}{end}{tail}");
+    let found = read_between(page, &begin, &end);
     if env::var_os("UPDATE_DOCS").is_some() {
-        fs::write(&file, expected).unwrap();
+        let text = read_file(page).replacen(&format!("{begin}{found}"), &(begin + expected), 1);
+        fs::write(repository().join(page), text).unwrap();
     } else {
         assert!(
-            text == expected,
-            "{page} is out of date; run `UPDATE_DOCS=1 cargo test docs -- --include-ignored`"
+            found == expected,
+            "the {name:?} section of {page} is generated and out of date; make any edits in the \
+             code, then run `UPDATE_DOCS=1 cargo test docs -- --include-ignored`"
         );
     }
 }

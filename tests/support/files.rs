@@ -1,7 +1,32 @@
-//! Lists the contents of directories.
+//! Lists directories and reads the repository's files.
 
 use std::fs;
 use std::path::{Path, PathBuf};
+
+/// Reads `file`, which is absolute or relative to the repository root.
+#[must_use]
+#[track_caller]
+pub fn read_file(file: impl AsRef<Path>) -> String {
+    let file = file.as_ref();
+    match fs::read_to_string(crate::repository().join(file)) {
+        Ok(text) => text,
+        Err(error) => panic!("cannot read {file:?}: {error}; fix the file or update this test"),
+    }
+}
+
+/// Returns the text in `file` between the first `start` and the following `end`.
+#[must_use]
+#[track_caller]
+pub fn read_between(file: &str, start: &str, end: &str) -> String {
+    let text = read_file(file);
+    let Some((_, rest)) = text.split_once(start) else {
+        panic!("{file} lacks {start:?}; restore it or update this test");
+    };
+    let Some((found, _)) = rest.split_once(end) else {
+        panic!("{file} lacks {end:?} after {start:?}; restore it or update this test");
+    };
+    found.to_owned()
+}
 
 /// Returns every file and directory below `directory`, sorted by path.
 #[must_use]

@@ -19,7 +19,7 @@ pub use certificates::{TestCa, TestCertificate};
 pub use child::{assert_child_passes, child_test, in_own_process, is_child_test, isolated_command};
 pub use corruptions::corruptions;
 pub use doc_tables::assert_doc_table;
-pub use files::{files_below, paths_below};
+pub use files::{files_below, paths_below, read_between, read_file};
 pub use seeds::{quick_or_full, seeds};
 pub use skip::{require, require_open_files, skip};
 

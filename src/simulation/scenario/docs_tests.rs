@@ -5,7 +5,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use super::{LoadedScenario, Scenario, SimRunner, run};
-use phalanx_test_support::{files_below, repository, seeds};
+use phalanx_test_support::{files_below, read_file, repository, seeds};
 
 /// After changing the types, run `UPDATE_DOCS=1 cargo test docs` to regenerate the schema.
 #[test]
@@ -46,8 +46,7 @@ fn shipped_scenarios_round_trip_through_yaml() {
 #[test]
 #[ignore = "slow; run by `.ci/run simulations`"]
 fn tuning_profiles_survive_chaos() {
-    let guide = repository().join("docs/howto/tune-failure-detection.md");
-    let guide = fs::read_to_string(guide).unwrap();
+    let guide = read_file("docs/howto/tune-failure-detection.md");
     let blocks = guide.split("```").filter_map(|it| it.split_once('\n'));
     let profiles: Vec<_> = blocks
         .map(|(_, code)| code)

@@ -5,13 +5,12 @@
 //! listed in [`FORMATS`] or [`SECTIONS`], or described under the first key that uses it.
 
 use std::collections::BTreeMap;
-use std::fs;
 use std::path::Path;
 
 use serde_json::Value as Json;
 
 use super::{LoadedScenario, Scenario};
-use phalanx_test_support::{assert_doc_table, repository};
+use phalanx_test_support::{assert_doc_table, read_file};
 
 const PAGE: &str = "docs/reference/scenarios.md";
 
@@ -105,7 +104,7 @@ fn scenario_docs_describe_every_key() {
 
 #[test]
 fn scenario_reference_has_valid_examples() {
-    let page = fs::read_to_string(repository().join(PAGE)).unwrap();
+    let page = read_file(PAGE);
     let examples: Vec<_> = page.split("```yaml\n").skip(1).collect();
     assert!(!examples.is_empty());
     for example in examples {

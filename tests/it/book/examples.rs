@@ -1,10 +1,9 @@
 //! Tests that the programs in `examples/` behave as documented, and that the book's Rust snippets
 //! are excerpts from code that we run.
 
-use std::fs;
 use std::path::{Path, PathBuf};
 
-use phalanx_test_support::{files_below, isolated_command, repository};
+use phalanx_test_support::{files_below, isolated_command, read_file, repository};
 use tempfile::TempDir;
 
 use super::page::pages;
@@ -46,7 +45,7 @@ fn documented_output(name: &str) -> Option<Vec<String>> {
 
 #[test]
 fn readme_gives_command_for_every_example() {
-    let readme = fs::read_to_string(repository().join("examples/README.md")).unwrap();
+    let readme = read_file("examples/README.md");
     for name in example_names() {
         let command = format!("cargo run --example {name}");
         assert!(readme.contains(&command), "`{command}` should be listed");
@@ -55,10 +54,10 @@ fn readme_gives_command_for_every_example() {
 
 #[test]
 fn examples_name_their_required_features() {
-    let manifest = fs::read_to_string(repository().join("Cargo.toml")).unwrap();
+    let manifest = read_file("Cargo.toml");
     for (name, path) in example_names().zip(example_files()) {
         let declaration = format!("name = \"{name}\"\nrequired-features = ");
-        let source = fs::read_to_string(path).unwrap();
+        let source = read_file(path);
         assert_eq!(
             quoted_between(&source, "//! Requires the ", '.'),
             quoted_between(&manifest, &declaration, ']'),
@@ -124,7 +123,7 @@ fn metrics_example_serves_printed_urls() {
 fn book_snippets_match_example_sources() {
     let programs: Vec<String> = example_files()
         .chain(QUOTED_FILES.map(|path| repository().join(path)))
-        .map(|path| without_whitespace(&fs::read_to_string(path).unwrap()))
+        .map(|path| without_whitespace(&read_file(path)))
         .collect();
     let mut count = 0;
     // The README abridges its program, so it's tested separately.

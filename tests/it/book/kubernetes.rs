@@ -1,15 +1,16 @@
 //! Checks the part of the Kubernetes guide that doesn't need a cluster.
 
-use phalanx_test_support::isolated_command;
+use phalanx_test_support::{isolated_command, read_between};
 
-use super::page::MarkdownPage;
 use crate::cli::fixture::run;
 
 #[test]
 fn identity_rule_accepts_pod_dns_name() {
-    let page = MarkdownPage::open("docs/howto/kubernetes.md");
-    let (_, rest) = page.text.split_once("PEERIDENTITY_DNS\n  value: ").unwrap();
-    let rule = rest.lines().next().unwrap();
+    let rule = read_between(
+        "docs/howto/kubernetes.md",
+        "PEERIDENTITY_DNS\n  value: ",
+        "\n",
+    );
     let script = r#"
         "$0" certs ca ca
         "$0" certs node . --ca ca/ca.pem --id 0,1 \
@@ -18,7 +19,7 @@ fn identity_rule_accepts_pod_dns_name() {
         "$0" certs inspect node1.pem --config pod.yaml --id 1"#;
     let directory = tempfile::tempdir().unwrap();
     let mut shell = isolated_command("sh");
-    shell.args(["-ec", script, env!("CARGO_BIN_EXE_phalanx"), rule]);
+    shell.args(["-ec", script, env!("CARGO_BIN_EXE_phalanx"), &rule]);
     let (code, output, errors) = run(shell.current_dir(&directory));
     assert_eq!(code, Some(0), "{rule} should match: {output}{errors}");
 }

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use phalanx_test_support::{TestCa, isolated_command};
+use phalanx_test_support::{TestCa, isolated_command, read_between};
 
 use super::page::MarkdownPage;
 use crate::cli::fixture::{
@@ -79,12 +79,14 @@ fn start(fixture: &BrokerFixture, id: usize) -> BrokerProcess {
 
 /// Runs the guide's commands, apart from issuing the certificates and waiting for the members.
 fn follow_guide(fixture: &BrokerFixture) {
-    let mut page = MarkdownPage::open("docs/howto/rotate-certificates.md");
-    let (_, rest) = page.text.split_once("CA key has leaked\n").unwrap();
-    page.text = rest.split_once("\n## ").unwrap().0.to_owned();
+    let file = "docs/howto/rotate-certificates.md";
+    let page = MarkdownPage {
+        file: file.to_owned(),
+        text: read_between(file, "CA key has leaked\n", "\n## "),
+    };
     let blocks = page.blocks();
     let [_issue, steps @ .., _wait] = &blocks[..] else {
-        panic!("the guide should have several steps");
+        panic!("{file} should list several steps for a leaked CA key");
     };
     let steps: Vec<_> = steps.iter().map(|step| step.lines.join("\n")).collect();
     let script = format!(

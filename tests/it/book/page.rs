@@ -1,9 +1,8 @@
 //! Reads Markdown pages and extracts their fenced code blocks.
 
-use std::fs;
 use std::path::PathBuf;
 
-use phalanx_test_support::{files_below, repository};
+use phalanx_test_support::{files_below, read_file, repository};
 
 /// A page of the book, or the README.
 pub(super) struct MarkdownPage {
@@ -36,7 +35,7 @@ impl MarkdownPage {
     }
 
     fn read(path: PathBuf) -> Self {
-        let text = fs::read_to_string(&path).unwrap_or_else(|error| panic!("{path:?}: {error}"));
+        let text = read_file(&path);
         let file = path.strip_prefix(repository()).unwrap();
         Self {
             file: file.to_str().unwrap().to_owned(),

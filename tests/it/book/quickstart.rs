@@ -11,29 +11,25 @@ use tempfile::TempDir;
 
 use super::page::pages;
 use crate::support::cargo;
-use phalanx_test_support::{isolated_command, repository};
+use phalanx_test_support::{isolated_command, read_between, read_file, repository};
 
 const PAGE: &str = "docs/howto/embed.md";
-
-/// Returns the contents of the first code block in `language`.
-fn block<'a>(page: &'a str, language: &str) -> &'a str {
-    let (_, rest) = page.split_once(&format!("```{language}\n")).unwrap();
-    rest.split_once("```").unwrap().0
-}
 
 /// Runs the identical program in `examples/` to avoid building it twice.
 #[test]
 fn embed_example_prints_documented_output() {
     let output = isolated_command(cargo::example("embed")).output().unwrap();
-    let example = fs::read_to_string(repository().join("examples/embed.rs")).unwrap();
-    let page = fs::read_to_string(repository().join(PAGE)).unwrap();
-    let program = block(&page, "rust");
     assert!(
-        example.ends_with(program),
-        "the example should end with:\n{program}"
+        read_file("examples/embed.rs").ends_with(&read_between(PAGE, "```rust\n", "```")),
+        "the first program in {PAGE} differs from examples/embed.rs; make the same change in both"
     );
-    let shown = block(&page, "text");
-    assert_eq!(String::from_utf8_lossy(&output.stdout), shown, "{output:?}");
+    assert!(output.status.success(), "{output:?}");
+    let shown = read_between(PAGE, "```text\n", "```");
+    assert_eq!(
+        String::from_utf8_lossy(&output.stdout),
+        shown,
+        "update the output in {PAGE}"
+    );
 }
 
 /// Each dependency list in the book must be enough to build the programs that follow it.
@@ -41,9 +37,7 @@ fn embed_example_prints_documented_output() {
 #[test]
 fn examples_build_with_documented_dependencies() {
     let workspace = TempDir::new().unwrap();
-    let manifest = fs::read_to_string(repository().join("Cargo.toml")).unwrap();
-    let (_, profile) = manifest.split_once("[profile.dev]").unwrap();
-    let (profile, _) = profile.split_once("[profile.test.package]").unwrap();
+    let profile = read_between("Cargo.toml", "[profile.dev]", "[profile.test.package]");
     // Use the repository's profile so that most artifacts from `cargo test` can be reused.
     let manifest =
         format!("[workspace]\nresolver = \"3\"\nmembers = [\"package*\"]\n[profile.dev]{profile}");
@@ -79,8 +73,8 @@ fn examples_build_with_documented_dependencies() {
                 if !program.ends_with(".rs") {
                     continue;
                 }
-                let example = repository().join("examples").join(program);
-                fs::copy(example, package.join("src/bin").join(program)).unwrap();
+                let source = read_file(format!("examples/{program}"));
+                fs::write(package.join("src/bin").join(program), source).unwrap();
                 count += 1;
             }
             let ours = dependencies
@@ -105,18 +99,28 @@ fn examples_build_with_documented_dependencies() {
 
 #[test]
 fn docs_list_every_feature() {
-    let manifest = fs::read_to_string(repository().join("Cargo.toml")).unwrap();
-    let (_, features) = manifest.split_once("[features]\n").unwrap();
-    let (features, _) = features.split_once("\n[").unwrap();
+    let features = read_between("Cargo.toml", "[features]\n", "\n[");
     let declared: Vec<_> = features
         .lines()
         .filter(|line| line.starts_with(char::is_alphabetic))
         .map(|line| line.split(' ').next().unwrap())
         .collect();
 
-    let page = fs::read_to_string(repository().join(PAGE)).unwrap();
-    let (_, table) = page.split_once("| feature | adds |\n").unwrap();
-    let rows = table.lines().take_while(|line| line.starts_with('|'));
-    let listed: Vec<_> = rows.filter_map(|row| row.split('`').nth(1)).collect();
-    assert_eq!(listed, declared);
+    let table = read_between(PAGE, "\n| feature |", "\n\n");
+    let listed: Vec<_> = table
+        .lines()
+        .filter_map(|row| row.split('`').nth(1))
+        .collect();
+    for feature in &declared {
+        assert!(
+            listed.contains(feature),
+            "add `{feature}` to the features in {PAGE}"
+        );
+    }
+    for feature in &listed {
+        assert!(
+            declared.contains(feature),
+            "remove `{feature}` from the features in {PAGE}"
+        );
+    }
 }

@@ -4,26 +4,19 @@
 use std::fs;
 use std::path::Path;
 
-use phalanx_test_support::{isolated_command, repository};
+use phalanx_test_support::{isolated_command, read_between, read_file};
 use tempfile::TempDir;
 
+use super::page::MarkdownPage;
 use crate::support::browser::{HeadlessBrowser, save_screenshot};
 use crate::support::{ChildProcess, TIMEOUT, cargo, free_ports, wait_until};
 
-fn readme() -> String {
-    fs::read_to_string(repository().join("README.md")).unwrap()
-}
-
-/// Returns the text between `before` and `after`, panicking if either is missing.
-fn between<'a>(text: &'a str, before: &str, after: &str) -> &'a str {
-    let (_, rest) = text.split_once(before).unwrap();
-    rest.split_once(after).unwrap().0
-}
+const README: &str = "README.md";
 
 /// Starts a broker with the README's environment variables but a free port. `contact` is broker 0's
 /// port.
 fn start_broker(id: u16, contact: u16, dir: &Path) -> ChildProcess {
-    let readme = readme();
+    let readme = read_file(README);
     let exports = readme.lines().filter_map(|it| it.strip_prefix("export "));
     let mut broker = isolated_command(env!("CARGO_BIN_EXE_phalanx"));
     broker
@@ -37,12 +30,13 @@ fn start_broker(id: u16, contact: u16, dir: &Path) -> ChildProcess {
 
 #[test]
 fn readme_program_follows_the_brokers() {
-    let readme = readme();
-    let example = fs::read_to_string(repository().join("examples/follow.rs")).unwrap();
     // The README leaves out the signal handling.
-    let code = between(&example, "\n\n", "\n/// Leaves the cluster on");
+    let code = read_between("examples/follow.rs", "\n\n", "\n}\n") + "\n}\n";
     let code = code.replace("    leave_on_signal(node.clone())?;\n", "");
-    assert_eq!(between(&readme, "```rust\n", "```"), code);
+    assert!(
+        read_between(README, "```rust\n", "```") == code,
+        "the program in {README} differs from examples/follow.rs; make the same change in both"
+    );
 
     // Build first, since Cargo may have to wait for another build and that shouldn't count towards
     // a timeout.
@@ -57,14 +51,20 @@ fn readme_program_follows_the_brokers() {
     follow.arg(format!("127.0.0.1:{contact}"));
     let program = ChildProcess::spawn("follow", &mut follow, dir.path());
 
-    let shown: Vec<_> = between(&readme, "come and go:\n\n```text\n", "```")
-        .lines()
-        .collect();
+    let readme = MarkdownPage::open(README);
+    let shown = readme
+        .blocks()
+        .into_iter()
+        .skip_while(|block| block.info != "rust")
+        .find(|block| block.info == "text")
+        .expect("README.md should show the program's output in a `text` block below it")
+        .lines;
+    assert_eq!(shown.len(), 5, "README.md should show all five changes");
     let wait_for_lines = |count: usize| {
         // The members may become live in any order.
         let mut expected = shown[..count].to_vec();
         expected.sort_unstable();
-        wait_until("the program prints its lines", TIMEOUT, || {
+        wait_until("the program prints what README.md shows", TIMEOUT, || {
             let output = String::from_utf8(program.stdout()).unwrap();
             let mut lines: Vec<_> = output.lines().collect();
             lines.sort_unstable();
@@ -85,8 +85,8 @@ fn browser_renders_readme_simulation_report() {
         return;
     };
     let dir = TempDir::new().unwrap();
-    let readme = readme();
-    let scenario = between(&readme, "<<'END'\n", "END\n");
+    let readme = read_file(README);
+    let scenario = read_between(README, "<<'END'\n", "END\n");
     fs::write(dir.path().join("halves.yaml"), scenario).unwrap();
     let ran = isolated_command(env!("CARGO_BIN_EXE_phalanx"))
         .current_dir(&dir)

@@ -12,16 +12,12 @@ use crate::for_each_seed;
 use crate::tests::secs;
 use phalanx_node::runtime::traits::NodeRuntime;
 use phalanx_node::{AdminHandle, DEFAULT_PORT, Node, NodeBuilder};
-use phalanx_test_support::{repository, seeds};
+use phalanx_test_support::{read_between, seeds};
 
 /// Returns the refusal codes that the alert ignores.
 fn ignored_codes() -> BTreeSet<String> {
-    let path = repository().join("docs/deploy/prometheus/alerts.yml");
-    let alerts = std::fs::read_to_string(path).unwrap();
-    let (_, rest) = alerts
-        .split_once("phalanx_refusals_total{code!~\"")
-        .unwrap();
-    let (codes, _) = rest.split_once('"').unwrap();
+    let alerts = "docs/deploy/prometheus/alerts.yml";
+    let codes = read_between(alerts, "phalanx_refusals_total{code!~\"", "\"");
     codes.split('|').map(str::to_owned).collect()
 }
 

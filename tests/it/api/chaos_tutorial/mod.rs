@@ -220,11 +220,10 @@ fn browser_shows_stale_value_of_chaos_tutorial() {
         "cache_returns_no_stale_value_after_heal",
         cache_returns_no_stale_value_after_heal,
     );
-    let tutorial = include_str!("../../../../docs/tutorial/chaos-test.md");
-    let shown = tutorial.split("```text\n").nth(1).unwrap();
-    for line in shown.lines().take_while(|line| *line != "```") {
+    let page = "docs/tutorial/chaos-test.md";
+    for line in phalanx_test_support::read_between(page, "```text\n", "```").lines() {
         let is_printed = line.split('…').all(|part| text.contains(part));
-        assert!(is_printed, "expected {line:?} in:\n{text}");
+        assert!(is_printed, "update {line:?} in {page} to match:\n{text}");
     }
 
     if let Some(browser) = crate::support::browser::HeadlessBrowser::find() {

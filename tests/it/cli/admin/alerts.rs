@@ -4,7 +4,7 @@
 use std::fmt::Write;
 use std::path::{Path, PathBuf};
 
-use phalanx_test_support::{isolated_command, repository, require};
+use phalanx_test_support::{isolated_command, read_file, repository, require};
 use regex_lite::Regex;
 use serde_json::Value;
 
@@ -160,5 +160,5 @@ fn file(name: &str) -> PathBuf {
 }
 
 fn read(name: &str) -> String {
-    std::fs::read_to_string(file(name)).unwrap()
+    read_file(file(name))
 }
