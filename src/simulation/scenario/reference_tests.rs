@@ -85,14 +85,16 @@ fn scenario_docs_describe_every_key() {
         let take = |name| {
             faults
                 .remove(name)
-                .expect("each fault should be listed once")
+                .unwrap_or_else(|| panic!("remove the extra `{name}` from `FAULTS`"))
         };
         page.assert_table(table, "fault", names.split(' ').map(take));
     }
     assert!(faults.is_empty(), "add {:?} to `FAULTS`", faults.keys());
 
-    // `eventually` and `finally` share a table.
-    assert_eq!(types["TimeLimit"]["oneOf"], types["SettleTime"]["oneOf"]);
+    assert!(
+        types["TimeLimit"]["oneOf"] == types["SettleTime"]["oneOf"],
+        "`eventually` and `finally` now differ, so give each its own table"
+    );
     page.assert_table("states", "condition", variants(&types["TimeLimit"]));
     page.assert_table("windows", "condition", variants(&types["TimeWindow"]));
 
@@ -106,11 +108,11 @@ fn scenario_docs_describe_every_key() {
 fn scenario_reference_has_valid_examples() {
     let page = read_file(PAGE);
     let examples: Vec<_> = page.split("```yaml\n").skip(1).collect();
-    assert!(!examples.is_empty());
+    assert!(!examples.is_empty(), "{PAGE} should have `yaml` examples");
     for example in examples {
         let (text, _) = example.split_once("```").unwrap();
         if let Err(error) = LoadedScenario::parse(text, Path::new("example.yaml")) {
-            panic!("{error}\n{text}");
+            panic!("correct this example in {PAGE}: {error}\n{text}");
         }
     }
 }

@@ -38,7 +38,10 @@ fn security_docs_show_limbo_results() {
         format!("refuses {} that should pass", counts[1]),
         format!("accepts {} that should fail", counts[2]),
     ] {
-        assert!(docs.replace('\n', " ").contains(&claim), "missing: {claim}");
+        assert!(
+            docs.replace('\n', " ").contains(&claim),
+            "docs/SECURITY.md lacks {claim:?}; restore it or update this test"
+        );
     }
 }
 

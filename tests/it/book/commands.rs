@@ -141,19 +141,18 @@ fn run(file: &str, shell: &'static str) {
 
 #[test]
 fn every_page_with_commands_has_test() {
-    let mut wanted = Vec::new();
     for page in pages() {
         let steps = steps(&page).unwrap_or_else(|error| panic!("{error}"));
-        if steps
+        let has_commands = steps
             .iter()
-            .any(|step| matches!(step, BookPageStep::Run(_)))
-        {
-            wanted.push(page.file);
+            .any(|step| matches!(step, BookPageStep::Run(_)));
+        let file = page.file.as_str();
+        match (has_commands, RUN.contains(&file)) {
+            (true, false) => panic!("add {file} to `run_pages!`, or mark its commands `sh,yours`"),
+            (false, true) => panic!("remove {file} from `run_pages!`, since it runs no commands"),
+            _ => {}
         }
     }
-    let mut run = RUN.to_vec();
-    run.sort_unstable();
-    assert_eq!(wanted, run);
 }
 
 /// Parses a page into its steps.
@@ -167,12 +166,16 @@ fn steps(page: &MarkdownPage) -> Result<Vec<BookPageStep>, String> {
             None => (block.info, None),
         };
         if !LANGUAGES.contains(&language) {
-            return Err(format!("{location}: a block of {language:?}"));
+            return Err(format!(
+                "{location}: tag the block with one of {LANGUAGES:?}"
+            ));
         }
         if language == "sh"
             && let Some(line) = block.lines.iter().find(|line| !can_be_pasted(line))
         {
-            return Err(format!("{location}: cannot be pasted into a shell: {line}"));
+            return Err(format!(
+                "{location}: remove the prompt, comment, `!` or `…` so this can be pasted: {line}"
+            ));
         }
         match (language, mark) {
             ("sh", None) => steps.push(BookPageStep::Run(CommandBlock {
@@ -181,18 +184,26 @@ fn steps(page: &MarkdownPage) -> Result<Vec<BookPageStep>, String> {
                 expected_output: None,
             })),
             ("sh", Some(mark)) if SKIP_REASONS.contains(&mark) => {}
-            ("sh", Some(mark)) => return Err(format!("{location}: {mark:?} is no reason")),
+            ("sh", Some(mark)) => {
+                return Err(format!(
+                    "{location}: replace {mark:?} with one of {SKIP_REASONS:?}"
+                ));
+            }
             ("console", _) => match steps.last_mut() {
                 Some(BookPageStep::Run(commands)) if previous_info == "sh" => {
                     commands.expected_output = Some(owned(&block))
                 }
                 _ if previous_info.starts_with("sh,") => {}
-                _ => return Err(format!("{location}: output without commands above it")),
+                _ => {
+                    return Err(format!(
+                        "{location}: add an `sh` block above, or tag this `text`"
+                    ));
+                }
             },
             (_, mark) => {
                 if let Some(file) = mark.and_then(|mark| mark.strip_prefix("file=")) {
                     if !page.text.contains(&format!("`{file}`")) {
-                        return Err(format!("{location}: the page does not name {file}"));
+                        return Err(format!("{location}: mention `{file}` in the text"));
                     }
                     steps.push(BookPageStep::Write {
                         file: file.to_owned(),

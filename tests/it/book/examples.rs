@@ -48,7 +48,10 @@ fn readme_gives_command_for_every_example() {
     let readme = read_file("examples/README.md");
     for name in example_names() {
         let command = format!("cargo run --example {name}");
-        assert!(readme.contains(&command), "`{command}` should be listed");
+        assert!(
+            readme.contains(&command),
+            "list `{command}` in examples/README.md, or move {name}.rs out of `examples`"
+        );
     }
 }
 
@@ -61,7 +64,8 @@ fn examples_name_their_required_features() {
         assert_eq!(
             quoted_between(&source, "//! Requires the ", '.'),
             quoted_between(&manifest, &declaration, ']'),
-            "features of `{name}`"
+            "the `//! Requires the …` line in examples/{name}.rs should match its \
+             `required-features` in Cargo.toml"
         );
     }
 }
@@ -79,8 +83,9 @@ fn examples_print_documented_output() {
     let directory = TempDir::new().unwrap();
     let tested_separately = ["embed", "follow", "metrics"];
     for name in example_names().filter(|name| !tested_separately.contains(&name.as_str())) {
-        let mut expected = documented_output(&name)
-            .unwrap_or_else(|| panic!("the book should show the output of `{name}`"));
+        let mut expected = documented_output(&name).unwrap_or_else(|| {
+            panic!("show `cargo run --example {name}` and its output in the book")
+        });
         let mut example = spawn_example(&name, directory.path());
         assert!(example.wait(TIMEOUT).success(), "`{name}` should succeed");
         let output = String::from_utf8(example.stdout()).unwrap();
@@ -88,7 +93,7 @@ fn examples_print_documented_output() {
         let mut lines: Vec<_> = output.lines().collect();
         lines.sort_unstable();
         expected.sort_unstable();
-        assert_eq!(lines, expected, "output of `{name}`");
+        assert_eq!(lines, expected, "update the output of `{name}` in the book");
     }
 }
 
@@ -134,7 +139,8 @@ fn book_snippets_match_example_sources() {
             let is_there = programs.iter().any(|program| program.contains(&shown));
             assert!(
                 is_there,
-                "{}:{}: the snippet should be an excerpt from a tested program",
+                "{}:{}: copy the snippet from an example or one of the `QUOTED_FILES`, or mark it \
+                 `rust,yours`",
                 page.file, block.line
             );
             count += 1;

@@ -12,17 +12,17 @@ use super::page::{MarkdownPage, pages};
 #[test]
 fn book_summary_lists_every_page_once() {
     let contents = MarkdownPage::open("docs/SUMMARY.md");
-    let mut listed: Vec<String> = links(&contents)
-        .into_iter()
-        .map(|(_, link)| format!("docs/{link}"))
-        .collect();
-    listed.sort();
-    let existing: Vec<_> = pages()
-        .into_iter()
-        .map(|page| page.file)
-        .filter(|file| file.starts_with("docs/") && *file != contents.file)
-        .collect();
-    assert_eq!(listed, existing);
+    let listed = links(&contents);
+    for MarkdownPage { file, .. } in pages() {
+        if let Some(path) = file.strip_prefix("docs/")
+            && file != contents.file
+        {
+            assert!(
+                listed.iter().filter(|(_, link)| link == path).count() == 1,
+                "list {file} once in docs/SUMMARY.md, or move it out of `docs`"
+            );
+        }
+    }
 }
 
 #[test]
@@ -48,7 +48,7 @@ fn book_links_resolve_to_pages_and_headings() {
             wrong.extend(error.map(|error| format!("{}:{line}: {link}: {error}", page.file)));
         }
     }
-    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+    assert!(wrong.is_empty(), "fix these links:\n{}", wrong.join("\n"));
     assert!(count > 100, "expected over 100 links, found {count}");
 }
 
@@ -70,7 +70,7 @@ fn link_error(from: &str, link: &str, headings: &BTreeMap<&str, Vec<String>>) ->
     }
     // Pages in the book may only link within the book.
     if from.starts_with("docs/") && !target.starts_with("docs/") {
-        return Some("out of the book".to_owned());
+        return Some("the book can't link outside `docs`; give the path as code".to_owned());
     }
     let anchor = anchor?;
     match headings.get(target) {

@@ -34,7 +34,7 @@ fn alerts_and_panels_use_existing_metrics() {
         for used in name.find_iter(&expression) {
             assert!(
                 names.contains(&used.as_str()),
-                "unknown metric {} in {expression}\n{scrape}",
+                "correct the unknown metric {} in docs/deploy: {expression}",
                 used.as_str()
             );
             found += 1;
@@ -52,7 +52,7 @@ fn alerts_and_panels_use_existing_metrics() {
                     let pair = format!("{}=\"{value}\"", &wanted[1]);
                     assert!(
                         lines().any(|line| line.contains(&pair)),
-                        "unknown label {pair} in {expression}\n{scrape}"
+                        "correct the unknown label {pair} in docs/deploy: {expression}"
                     );
                 }
             }
@@ -65,24 +65,18 @@ fn alerts_and_panels_use_existing_metrics() {
 fn every_alert_is_documented_and_tested() {
     let alerts = read("prometheus/alerts.yml");
     let tests = read("prometheus/alerts_test.yml");
-    let names: Vec<_> = alerts
-        .lines()
-        .filter_map(|line| line.trim().strip_prefix("- alert: "))
-        .collect();
-    for part in [
-        "expr: ",
-        "severity: ",
-        "summary: ",
-        "description: ",
-        "action: ",
-    ] {
-        assert_eq!(alerts.matches(part).count(), names.len(), "{part}");
-    }
-    for name in names {
+    for rule in alerts.split("- alert: ").skip(1) {
+        let name = rule.lines().next().unwrap();
+        for key in ["expr", "severity", "summary", "description", "action"] {
+            assert!(
+                rule.contains(&format!("{key}: ")),
+                "add `{key}` to {name} in alerts.yml"
+            );
+        }
         assert_eq!(
             tests.matches(&format!("alertname: {name}\n")).count(),
             2,
-            "{name} should be tested both inactive and firing"
+            "alerts_test.yml should test {name} both inactive and firing"
         );
     }
 }
