@@ -52,7 +52,10 @@ fn human(report: &StatusReport) -> String {
         format!("traffic   {}", report.traffic),
         format!("members   {alive} of {expected} alive"),
     ];
-    lines.extend(report.quorum.iter().map(|it| format!("quorum    {it}")));
+    lines.push(match &report.quorum {
+        Some(quorum) => format!("quorum    {quorum}"),
+        None => "quorum    not tracked, since this node isn't a voter".to_owned(),
+    });
     lines.push(String::new());
     lines.extend(problems.iter().map(describe));
     if problems.is_empty() {
