@@ -16,8 +16,8 @@ use phalanx_protocol::{Event, Membership, QuorumStatus, QuorumTracker};
 
 /// How often to warn about members with a different voter list.
 const MISMATCH_WARNING_INTERVAL: Duration = Duration::from_secs(300);
-pub(crate) const MISMATCH_REMEDY: &str =
-    "set the same clusterSize or voters on every node. Brokers with a zone must set voters";
+pub(crate) const MISMATCH_REMEDY: &str = "set the same voters on every node, or run nodes that \
+    need none as gateways. Daemons can set clusterSize instead, unless the brokers have a zone";
 
 #[derive(Debug)]
 pub(crate) struct QuorumPublisher {
@@ -59,10 +59,7 @@ impl QuorumPublisher {
     /// Warns, once only, that no voters are configured.
     pub(crate) fn warn_without_voters(&self) {
         self.warned.get_or_init(|| {
-            tracing::warn!(
-                "cannot determine quorum because no voters are configured; set clusterSize or \
-                 voters"
-            );
+            tracing::warn!("cannot determine quorum because no voters are configured; set voters");
         });
     }
 
