@@ -1,5 +1,6 @@
 //! Keeps the generated tables in `docs/` in sync with the code.
 
+use std::sync::Mutex;
 use std::{env, fs};
 
 use crate::{read_between, read_file, repository};
@@ -8,6 +9,9 @@ use crate::{read_between, read_file, repository};
 /// updates the page instead.
 #[track_caller]
 pub fn assert_doc_table(page: &str, name: &str, expected: &str) {
+    // Tests that share a page must not read it while another is rewriting it.
+    static PAGES: Mutex<()> = Mutex::new(());
+    let _guard = PAGES.lock();
     let begin = format!("<!-- {name}: written by a test -->\n");
     let end = format!("<!-- end of {name} -->\n");
     let found = read_between(page, &begin, &end);
