@@ -52,7 +52,11 @@ fn tuning_profiles_survive_chaos() {
         .map(|(_, code)| code)
         .filter(|code| code.starts_with("zeebe.broker"))
         .collect();
-    assert!(profiles.len() >= 3, "only found {profiles:?}");
+    assert!(
+        profiles.len() >= 3,
+        "docs/howto/tune-failure-detection.md should have three `zeebe.broker` blocks; restore \
+         them or update this test"
+    );
     let defaults = "";
     for profile in profiles.into_iter().chain([defaults]) {
         let profile = profile.replace('\n', "\n    ");
@@ -69,7 +73,8 @@ nodes:
     zeebe.broker.network.udpEnabled: {udp}
     {profile}"
             );
-            let loaded = LoadedScenario::parse(&text, Path::new("chaos.yaml")).unwrap();
+            let loaded = LoadedScenario::parse(&text, Path::new("chaos.yaml"))
+                .expect("the profiles in docs/howto/tune-failure-detection.md should be valid");
             for seed in seeds(1..=5) {
                 let case = loaded.case(seed);
                 let failure = run(&case, &mut SimRunner::new(&case)).failure;

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use phalanx_common::{Timestamp, UtcDateTime};
-use phalanx_test_support::{repository, skip};
+use phalanx_test_support::{read_file, repository, skip};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use serde_json::Value;
@@ -31,7 +31,7 @@ const PUBLISHED: [((bool, bool), usize); 4] = [
 
 #[test]
 fn security_docs_show_limbo_results() {
-    let docs = std::fs::read_to_string(repository().join("docs/SECURITY.md")).unwrap();
+    let docs = read_file("docs/SECURITY.md");
     let counts = PUBLISHED.map(|(_, count)| count);
     for claim in [
         format!("{} applicable cases", counts.iter().sum::<usize>()),

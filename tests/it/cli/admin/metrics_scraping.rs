@@ -366,7 +366,7 @@ fn prometheus_scrapes_with_documented_config() {
     install(&server.ca, "phalanx-ca.pem");
     install(&server.scraper.0, "scraper.pem");
     install(&server.scraper.1, "scraper.key");
-    let snippet = fs::read_to_string(deploy.join("prometheus.yml")).unwrap();
+    let snippet = phalanx_test_support::read_file(deploy.join("prometheus.yml"));
     let target = format!("localhost:{}", server.fixture.admin_port(0));
     let adapted = snippet
         .replace("/etc/prometheus", &directory.display().to_string())

@@ -2,13 +2,13 @@
 
 mod cert_reload;
 mod cert_rotation;
+mod damaged_files;
 mod handshake_refusal;
 mod mode_mismatch;
 mod openssl;
 mod openssl_recipes;
 mod revocation;
 // Needs a separate loopback address for each broker.
-mod damaged_files;
 #[cfg(target_os = "linux")]
 mod rolling_migration;
 mod secrets;
