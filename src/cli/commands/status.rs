@@ -54,7 +54,8 @@ fn human(report: &StatusReport) -> String {
     ];
     lines.push(match &report.quorum {
         Some(quorum) => format!("quorum    {quorum}"),
-        None => "quorum    not tracked, since this node isn't a voter".to_owned(),
+        None => "quorum    not tracked, since this node isn't a voter in its own configuration"
+            .to_owned(),
     });
     lines.push(String::new());
     lines.extend(problems.iter().map(describe));

@@ -17,7 +17,8 @@ use phalanx_protocol::{Event, Membership, QuorumStatus, QuorumTracker};
 /// How often to warn about members with a different voter list.
 const MISMATCH_WARNING_INTERVAL: Duration = Duration::from_secs(300);
 pub(crate) const MISMATCH_REMEDY: &str = "set the same voters on every node, or run nodes that \
-    need none as gateways. Daemons can set clusterSize instead, unless the brokers have a zone";
+    need none as gateways. If no node lists voters or has a zone, daemons can set the same \
+    clusterSize instead";
 
 #[derive(Debug)]
 pub(crate) struct QuorumPublisher {
