@@ -79,7 +79,8 @@ const fn row(code: RefusalCode) -> (&'static str, &'static str, Option<&'static 
         ),
         RefusalCode::MemberIdInUse => (
             "the member id is in use at another address or with another key",
-            "give each node a unique nodeId or memberId, or stop the other node",
+            "give each node a unique nodeId or memberId, stop the obsolete duplicate, or remove \
+             contact points that lead to another cluster",
             None,
         ),
         RefusalCode::ClustersOverlap => (
