@@ -58,7 +58,7 @@ pub(super) fn data(transcript: &Transcript, meta: &HtmlReportMeta<'_>) -> Value 
         "views": meta.views,
         "shown_until": meta.shown_until.map(micros),
         "lanes": series.lanes,
-        "lane_order": lane_order(transcript, meta),
+        "lane_order": lane_order(transcript, meta, &series),
         "observers": series.observers,
         "curve": series.convergence,
         // Each entry is `[time, mark, text]`.
@@ -120,9 +120,13 @@ fn fault_spans(transcript: &Transcript, meta: &HtmlReportMeta<'_>) -> Vec<Value>
         .collect()
 }
 
-/// Orders the nodes from top to bottom. A large cluster is sorted by how many of each node's links
-/// the faults affect, so crashed nodes and a partition's smaller side come first.
-fn lane_order(transcript: &Transcript, meta: &HtmlReportMeta<'_>) -> Vec<usize> {
+/// Orders the nodes from top to bottom. A large cluster starts with the nodes that a majority saw
+/// as dead, and is otherwise sorted by how many of each node's links the faults affect.
+fn lane_order(
+    transcript: &Transcript,
+    meta: &HtmlReportMeta<'_>,
+    series: &ChartSeries,
+) -> Vec<usize> {
     let count = transcript.names().len();
     let mut order: Vec<_> = (0..count).collect();
     if count <= UNSORTED_LANES_MAX {
@@ -143,7 +147,11 @@ fn lane_order(transcript: &Transcript, meta: &HtmlReportMeta<'_>) -> Vec<usize> 
             }
         }
     }
-    order.sort_by_key(|node| Reverse(affected[*node]));
+    let has_died = |node: usize| {
+        let mut samples = series.lanes[node].iter();
+        samples.any(|(_, [_, _, dead, _])| 2 * dead > count)
+    };
+    order.sort_by_cached_key(|node| Reverse((has_died(*node), affected[*node])));
     order
 }
 

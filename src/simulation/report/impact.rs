@@ -327,7 +327,7 @@ impl Tracker<'_> {
             Some((last, side.len()))
         });
 
-        // Probe order alone makes equal sides differ, so allow 50% or ten seconds of slack.
+        // Probe order alone makes equal sides differ, so allow 50% slack, and at least 10 s.
         let (first, _) = aware_sides.clone().min()?;
         let cutoff = first + (first / 2).max(10_000);
         let (after_ms, nodes) = aware_sides
@@ -366,7 +366,8 @@ impl Tracker<'_> {
             && self.phase == Phase::Active
             && self.impact.first_death_after_ms.is_some()
         {
-            self.impact.known_to_all_after_ms = Some(self.since_start(now));
+            // The remaining nodes may have known long before this one exited.
+            self.impact.known_to_all_after_ms = self.aware_after_ms.values().copied().max();
         }
         let pairs = self.unrecovered.iter().copied();
         let obsolete: Vec<_> = pairs.filter(|(a, b)| *a == node || *b == node).collect();
@@ -610,6 +611,12 @@ mod tests {
         let took = format_millis(last - 10_000);
         let expected = format!("known to 4 of 5 nodes after {took} but not to the rest");
         assert!(impacts[0].effect().contains(&expected), "{impacts:?}");
+    }
+
+    #[test]
+    fn exit_of_isolated_node_is_not_a_detection() {
+        let [cut, _] = impacts("{at: 10s, isolate: n5, for: 30s}, {at: 25s, crash: n5}");
+        assert!(cut.known_to_all_after_ms.unwrap() < 15_000, "{cut:?}");
     }
 
     #[test]

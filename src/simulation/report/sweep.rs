@@ -68,7 +68,7 @@ fn reactions(occurrences: &[&FaultImpact]) -> Vec<String> {
     } else if known.is_empty() {
         lines.push("no deaths".to_owned());
     }
-    lines.extend(line("known earlier to one side", &early));
+    lines.extend(line("known to one side", &early));
     lines.extend(line("known to all", &known));
     lines.extend(line("recovery", &recoveries));
     for stopped_early in [false, true] {

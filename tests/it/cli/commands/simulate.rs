@@ -197,7 +197,7 @@ fn every_output_shows_when_each_side_knew() {
     assert_eq!(secs(&impact["known_to_all_after_ms"]), times[2]);
 
     let sweep = print("--seeds", "1..2");
-    assert!(sweep.contains("known earlier to one side: "), "{sweep}");
+    assert!(sweep.contains("known to one side: "), "{sweep}");
 }
 
 #[test]

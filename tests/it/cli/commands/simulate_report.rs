@@ -143,6 +143,11 @@ fn browser_report_puts_affected_nodes_first_when_large() {
     for (nodes, fault, first) in [
         (12, "crash: n12", "n1 n2 n3"),
         (13, "crash: n13", "n13 n1 n2"),
+        (
+            13,
+            "pause: n1..n2, for: 1ms}, {at: 5s, crash: n13",
+            "n13 n1 n2",
+        ),
         (13, "isolate: n13", "n13 n1 n2"),
         (13, "partition: [n1..n11, n12..n13]", "n12 n13 n1"),
     ] {
