@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use phalanx_common::{Timestamp, UtcDateTime};
-use phalanx_test_support::{read_file, repository, skip};
+use phalanx_test_support::{read_file, skip};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use serde_json::Value;
