@@ -212,3 +212,30 @@ fn outsider_does_not_block_cold_start() {
         Ok(())
     });
 }
+
+/// Host 5 is a stale contact point, and now belongs to an older cluster that uses the same ids.
+#[test]
+fn other_cluster_does_not_block_rejoin() {
+    in_each_mode(async |site| {
+        let older = [
+            site.broker(3, 0, &[]).start().await?,
+            site.broker(4, 1, &[3]).start().await?,
+            site.broker(5, 2, &[3]).start().await?,
+        ];
+        site.expect_cluster(&older).await;
+        sleep(RETRY_TIME).await;
+        let broker = |host, id| site.broker(host, id, &[1, 2, 5]);
+        let outage = site.network.partition(&[&[1, 2], &[3, 4, 5]]);
+        let mut ours = [broker(1, 0).start().await?, broker(2, 1).start().await?];
+        site.expect_cluster(&ours).await;
+        site.network.remove_rule(outage);
+
+        ours[1].leave(secs(2)).await;
+        sleep(RETRY_TIME).await;
+        assert!(reports_id_in_use(&ours[0]));
+        ours[1] = broker(2, 1).start().await?;
+        site.expect_cluster(&ours).await;
+        assert!(is_whole(&older));
+        Ok(())
+    });
+}
