@@ -54,7 +54,14 @@ impl SettingArgs {
         let reset = (host.is_some() && role == Role::Broker).then_some("");
         let contacts = self.join.iter().flat_map(|list| list.split(','));
         let contacts: Vec<_> = contacts.map(with_default_host).collect();
-        let contacts = (!contacts.is_empty()).then(|| contacts.join(","));
+        let contacts = (!contacts.is_empty()).then(|| {
+            // `--join ""` clears the list, whereas a blank value would select the default.
+            if contacts.iter().all(|contact| contact.trim().is_empty()) {
+                "[]".to_owned()
+            } else {
+                contacts.join(",")
+            }
+        });
         let flags: [(_, &SettingSpec, _); _] = [
             ("--id", id, self.id.as_deref()),
             ("--bind", &table::HOST, host),

@@ -1,5 +1,6 @@
 //! Validation that involves more than one setting.
 
+use std::path::Path;
 use std::time::Duration;
 
 use super::assemble;
@@ -297,7 +298,10 @@ impl<'a> ConfigValidator<'a> {
     }
 
     fn token(&mut self, setting: &Setting, token: &Secret) {
-        if let Err(cause) = Token::new(token.expose()) {
+        if Path::new(token.expose().trim()).exists() {
+            let remedy = "use tokenFile to read the token from a file";
+            self.error(setting, "the token is the path of an existing file", remedy);
+        } else if let Err(cause) = Token::new(token.expose()) {
             let remedy = "generate one with `openssl rand -hex 32`";
             self.error(setting, cause.to_string(), remedy);
         }

@@ -100,17 +100,21 @@ impl SettingKey {
         matches!(self.spec.kind, ValueKind::IdentityRule(_))
     }
 
-    /// Returns whether the key is a security setting or a token. These settings reject empty
-    /// strings, because templates and compose files produce an empty string when a secret is
-    /// missing.
+    /// Returns whether the key is a security setting or a token. These settings must not be blank,
+    /// because that is what templates and compose files produce when a secret is missing.
     pub(crate) fn is_security_setting(&self) -> bool {
         self.spec.sensitivity() != Sensitivity::Ordinary
     }
 
+    /// Returns whether the key supplies this node's certificate, key or their password.
+    pub(crate) fn is_credential(&self) -> bool {
+        self.is_tls_setup() && !self.is_tls_switch()
+    }
+
     /// Returns whether losing this key's value could make the node less secure.
     ///
-    /// These values must never be dropped silently, whether through a bare key or by being set only
-    /// for the other role.
+    /// These values must never be dropped silently, whether through a typo or by being set only for
+    /// the other role.
     pub(crate) fn guards_access(&self) -> bool {
         self.spec.sensitivity() == Sensitivity::GuardsAccess
     }
@@ -122,8 +126,8 @@ impl SettingKey {
 
     /// Returns the advice for an empty value, including how to clear the setting on purpose.
     pub(crate) const fn empty_value_remedy(&self) -> &'static str {
-        if self.is_identity_rule() {
-            "set a value, or use [] for no rules"
+        if self.spec.is_list {
+            "set a value, or use [] for an empty list"
         } else {
             "set a value or remove the setting"
         }
@@ -133,12 +137,6 @@ impl SettingKey {
     pub(crate) fn is_default(&self, text: &str) -> bool {
         let kind = self.spec.kind;
         !self.default.is_empty() && kind.parse(text.trim()) == kind.parse(self.default)
-    }
-
-    /// Returns whether to warn if the key accidentally falls back to its default. This applies to
-    /// defaults that would disable TLS or give every broker node id 0.
-    pub(crate) fn has_risky_default(&self) -> bool {
-        self.is_tls_switch() || self.is(&table::NODE_ID)
     }
 }
 

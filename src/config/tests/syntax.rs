@@ -1,7 +1,7 @@
-//! Tests the accepted ways to write names and values, including bare keys and placeholders.
+//! Tests the accepted ways to write names and values, and the mangled forms that templates produce.
 
-use super::{load_values, load_yaml};
-use crate::{ValueKind, schema};
+use super::{load_values, load_yaml, other_value};
+use crate::schema::{self, table};
 use phalanx_gossip::member::Role;
 
 #[test]
@@ -102,37 +102,79 @@ fn placeholder_is_rejected_as_token() {
 }
 
 #[test]
-fn bare_key_means_unset() {
-    for section in [Role::Broker, Role::Gateway] {
-        for key in schema::keys_of(section) {
-            let (set, warnings) = load_values(section, &format!("{}:", key.path), &[]).unwrap();
-            assert_eq!(set, [""; 0], "{}", key.path);
-            if key.guards_access() || key.is_tls_switch() {
-                assert!(
-                    warnings.contains("is empty, so"),
-                    "an empty {} should warn",
-                    key.path
-                );
-            } else if key.spec.kind == ValueKind::Path {
-                assert_eq!(warnings, "");
+fn path_is_rejected_as_token() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let path = file.path().to_str().unwrap();
+    for (name, suffix) in [
+        ("ZEEBE_BROKER_CLUSTER_TOKEN", ""),
+        ("ZEEBE_BROKER_CLUSTER_INITIALCONTACTPOINTS", "@host:26502"),
+        ("MANAGEMENT_SERVER_TOKEN", "\n"),
+    ] {
+        let value = format!("{path}{suffix}");
+        let error = load_values(Role::Broker, "", &[(name, &value)]).unwrap_err();
+        assert!(
+            error.contains(name) && error.contains("tokenFile"),
+            "{error}"
+        );
+    }
+}
+
+#[test]
+fn split_contact_token_is_never_printed() {
+    let key = "zeebe.broker.cluster.initialContactPoints";
+    for token in ["hush\n", "hush\nhush", "tls://hush,hush", "a:1,hush,hush"] {
+        let value = format!("{token}@host:26502");
+        for result in [
+            load_values(Role::Broker, "", &[(key, &value)]),
+            load_values(Role::Broker, &format!("{key}: {value:?}"), &[]),
+            load_values(Role::Broker, &format!("{key}: [{value:?}]"), &[]),
+        ] {
+            let error = result.unwrap_err();
+            assert!(!error.contains("hush"), "secret leaked: {error}");
+            assert!(error.contains("token"), "{error}");
+        }
+    }
+}
+
+#[test]
+fn wrapped_list_is_rejected() {
+    for key in schema::keys().iter().filter(|key| key.spec.is_list) {
+        let role = key.section.unwrap();
+        let item = other_value(key);
+        for list in [item.clone(), format!("{item}, {item}")] {
+            let mut wrapped = vec![
+                format!("\"{list}\""),
+                format!("'{list}'"),
+                format!("[\"{list}\"]"),
+            ];
+            // A regular expression may start with a bracket.
+            if !key.is(&table::PEER_COMMON_NAME) {
+                wrapped.push(format!("[{list}]"));
+            }
+            for value in wrapped {
+                for result in [
+                    load_values(role, "", &[(&key.variable, &value)]),
+                    load_values(role, &format!("{}: {value:?}", key.path), &[]),
+                ] {
+                    result.expect_err(&format!("{key} should reject {value}"));
+                }
             }
         }
     }
 }
 
-/// Zeebe's documentation shows the section with bare keys for variables to fill in.
 #[test]
-fn variables_fill_in_bare_keys() {
-    let yaml = "zeebe.broker.network.security:\n  enabled: false\n  certificateChainPath:\n  privateKeyPath:\n";
-    let (_, warnings) = load_values(Role::Broker, yaml, &[]).unwrap();
-    assert_eq!(warnings, "");
-    let variables = [
-        ("ZEEBE_BROKER_NETWORK_SECURITY_ENABLED", "true"),
-        ("ZEEBE_BROKER_NETWORK_SECURITY_CERTIFICATECHAINPATH", "a"),
-        ("ZEEBE_BROKER_NETWORK_SECURITY_PRIVATEKEYPATH", "b"),
-    ];
-    let loaded = load_yaml(Role::Broker, yaml, &variables).unwrap();
-    assert!(loaded.node.credentials.is_some() && loaded.warnings.is_empty());
+fn list_elements_may_need_brackets() {
+    for (row, value) in [
+        (&*table::CONTACT_POINTS, "[::1]:1,[::2]:2"),
+        (&*table::PEER_COMMON_NAME, "[ab]-{memberId},(a|b)"),
+        (&*table::PEER_DNS, "{memberId}.example.org,b"),
+        (&*table::METADATA, "a=[1],b='2'"),
+    ] {
+        let variable = &row.key(Role::Broker).variable;
+        let (set, _) = load_values(Role::Broker, "", &[(variable, value)]).unwrap();
+        assert_eq!(set.len(), 2, "{value}");
+    }
 }
 
 #[test]

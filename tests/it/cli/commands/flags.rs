@@ -182,6 +182,14 @@ fn empty_flag_does_not_select_default() {
 }
 
 #[test]
+fn empty_join_flag_clears_default_contact_point() {
+    let (_, out, err) = run(phalanx(&[]).args(["config", "show", "--section=gateway", "--join="]));
+    let line = out.lines().find(|it| it.contains("initialContactPoints"));
+    assert!(line.unwrap().contains("[]"), "{out}");
+    assert!(!err.contains("empty"), "{err}");
+}
+
+#[test]
 fn help_groups_commands_and_hides_aliases() {
     let output = |line: &str| {
         let (code, out, err) = run(phalanx(&[]).args(line.split(' ')));
