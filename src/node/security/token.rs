@@ -18,7 +18,9 @@ const FILE_LEN_MAX: usize = 4 * TOKEN_LEN_MAX;
 const STRONG_LEN: usize = 16;
 /// Tokens with fewer distinct characters than this are considered weak.
 const STRONG_CHARACTERS: usize = 8;
-/// Common and placeholder words. A token containing any of them is considered weak.
+/// A token with this many random characters is strong, whichever words it also contains.
+const RANDOM_LEN: usize = 24;
+/// Common and placeholder words, which make a token weak unless it also has a random part.
 const WEAK_WORDS: [&str; 12] = [
     "0123456",
     "123456",
@@ -217,16 +219,36 @@ fn read(file: &PathBuf) -> Result<Zeroizing<String>, TokenLoadError> {
 fn weakness(token: &[u8]) -> Option<&'static str> {
     let token = std::str::from_utf8(token).expect("tokens are read from UTF-8 text");
     let lower = Zeroizing::new(token.to_lowercase());
-    let characters: BTreeSet<char> = token.chars().collect();
-    if WEAK_WORDS.iter().any(|word| lower.contains(word)) {
+    if WEAK_WORDS.iter().any(|word| lower.contains(word)) && !has_random_part(&lower) {
         Some("it contains a common placeholder word")
     } else if token.len() < STRONG_LEN {
         Some("it is shorter than 16 characters")
-    } else if characters.len() < STRONG_CHARACTERS {
+    } else if !is_varied(token.chars()) {
         Some("it has fewer than 8 distinct characters")
     } else {
         None
     }
+}
+
+/// Returns whether enough of a lower-case token remains once its words, such as a label, are
+/// removed.
+fn has_random_part(token: &str) -> bool {
+    let mut rest = Zeroizing::new(token.to_owned());
+    for word in WEAK_WORDS {
+        rest = Zeroizing::new(rest.replace(word, "_"));
+    }
+    let is_word = |part: &str| part.len() < STRONG_LEN && part.chars().all(char::is_alphabetic);
+    // Use a set, since repeating a part adds no randomness.
+    let parts: BTreeSet<_> = rest.split(['-', '_', '.']).collect();
+    let random = parts
+        .iter()
+        .filter(|it| !is_word(it))
+        .flat_map(|it| it.chars());
+    random.clone().count() >= RANDOM_LEN && is_varied(random)
+}
+
+fn is_varied(characters: impl Iterator<Item = char>) -> bool {
+    BTreeSet::from_iter(characters).len() >= STRONG_CHARACTERS
 }
 
 #[cfg(test)]
@@ -242,6 +264,15 @@ mod tests {
             ("MySecretWhichIsLong", true),
             ("abababababababababab", true),
             ("correct-horse-battery-staple", false),
+            ("zeebe_9f3c7be1d04a58e26b7fa0c3d81e5b44", false),
+            ("9f3c7be1d04a5123456fa0c3d81e5b4451c07ae9", false),
+            ("phalanx-token-3f0c9b1e-cafe-4d27-9a41-7be05c86d2f3", false),
+            ("zeebe_Xq3-vR8_kTz0mBw-7LhY2sNd_eP5uJc9Ga-4fHi1oKs", false),
+            ("REPLACE_ME_WITH_YOUR_SECRET_TOKEN_VALUE", true),
+            ("ReplaceMeWithYourSecretTokenValue", true),
+            ("put-a-random-secret-of-at-least-32-characters-here", true),
+            ("phalanx_token_xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", true),
+            (&"0123456789abcdef".repeat(4), true),
         ] {
             assert_eq!(weakness(token.as_bytes()).is_some(), is_weak, "{token}");
         }
@@ -300,6 +331,7 @@ mod tests {
             ("8d6bff1b2c0e4a7f93\nundefined", false),
             ("changeme", false),
             ("51c07ae9d3b8f2640a", true),
+            ("zeebe_9f3c7be1d04a58e26b7fa0c3d81e5b44", true),
         ] {
             std::fs::write(&file, text).unwrap();
             assert_eq!(reload().is_ok(), is_accepted, "{text:?}");
