@@ -1,10 +1,35 @@
 //! Parses management port URLs and encodes path segments.
 
+use std::ffi::OsStr;
+
+use clap::builder::TypedValueParser;
+use clap::error::ErrorKind;
 use hyper::Uri;
 use hyper::http::uri::Scheme;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 
 use crate::settings::with_default_host;
+
+/// Parses `--admin`. Unlike clap's own errors, this parser's don't repeat the value, which may
+/// contain a token.
+#[derive(Clone)]
+pub(super) struct AdminUrlParser;
+
+impl TypedValueParser for AdminUrlParser {
+    type Value = Uri;
+
+    fn parse_ref(
+        &self,
+        command: &clap::Command,
+        _: Option<&clap::Arg>,
+        value: &OsStr,
+    ) -> Result<Uri, clap::Error> {
+        parse_admin_url(&value.to_string_lossy()).map_err(|cause| {
+            let text = format!("invalid value for --admin or PHALANX_ADMIN: {cause}\n");
+            clap::Error::raw(ErrorKind::ValueValidation, text).with_cmd(command)
+        })
+    }
+}
 
 /// Parses `http://host:port`, `https://host:port`, `host:port` or `:port`. The scheme defaults to
 /// HTTP and the host to this machine.
@@ -14,15 +39,18 @@ pub(crate) fn parse_admin_url(text: &str) -> Result<Uri, String> {
     if let Ok(port) = text.parse::<u16>() {
         return Err(format!("a bare port needs a leading colon, as in :{port}"));
     }
+    let form = "expected http://host:port, https://host:port, host:port or :port";
+    if text.contains(['@', '?']) {
+        return Err(format!("{form}; to pass a token, set PHALANX_ADMIN_TOKEN"));
+    }
     let url = if text.contains("://") {
         text
     } else {
         format!("http://{text}")
     };
-    let form = "expected http://host:port, https://host:port, host:port or :port";
     let uri: Uri = url.parse().map_err(|error| format!("{error}; {form}"))?;
     let is_known = uri.scheme() == Some(&Scheme::HTTP) || uri.scheme() == Some(&Scheme::HTTPS);
-    let is_root = matches!(uri.path(), "" | "/") && uri.query().is_none();
+    let is_root = matches!(uri.path(), "" | "/");
     // `Uri` accepts non-numeric ports, so check with `port_u16`.
     let has_host = uri.authority().is_some_and(|authority| {
         let has_port = authority.port_u16().is_some() || authority.as_str() == authority.host();

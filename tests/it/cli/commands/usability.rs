@@ -53,6 +53,27 @@ fn invalid_admin_address_is_usage_error() {
 }
 
 #[test]
+fn token_in_admin_address_is_never_printed() {
+    for wrong in [
+        "hush@127.0.0.1:1",
+        "hush@localhost",
+        "hush\n@localhost:1",
+        "https://user:hush@localhost:1",
+        "localhost:1?token=hush",
+        "http://localhost:1/?token=hush",
+    ] {
+        for (code, out, err) in [
+            run(phalanx(&[]).args(["status", "--admin", wrong])),
+            run(phalanx(&[]).env("PHALANX_ADMIN", wrong).arg("members")),
+        ] {
+            assert!(!(out + &err).contains("hush"), "secret leaked: {err}");
+            assert_eq!(code, Some(2), "{err}");
+            assert!(err.contains("PHALANX_ADMIN_TOKEN"), "{err}");
+        }
+    }
+}
+
+#[test]
 fn likely_guesses_get_a_hint() {
     for (line, hint) in [
         ("start", "`phalanx broker`"),
