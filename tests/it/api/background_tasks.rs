@@ -10,7 +10,7 @@ use phalanx::options::TokenSource;
 use phalanx::simulation::for_each_seed;
 use phalanx::testing::wait_converged;
 use phalanx::{Node, StopReason};
-use phalanx_node::{AdminHandle, Diagnosis, ProblemCode};
+use phalanx_node::{AdminHandle, ProblemCode};
 use phalanx_test_support::seeds;
 use tokio::time::sleep;
 
@@ -61,7 +61,7 @@ fn hung_reads_are_reported_until_they_return() {
         let mut fixture = NodeFixture::tls();
         fixture.network = Some(network);
         let (node, runtime) = start(&fixture, Some(write_token(&fixture))).await;
-        let problems = || Vec::from_iter(Diagnosis::of(&node).problems.iter().map(|it| it.code));
+        let problems = || Vec::from_iter(node.diagnosis().problems.iter().map(|it| it.code));
         sleep(Duration::from_secs(1)).await;
 
         runtime.inject(Fault::SlowWork(HANG));

@@ -12,7 +12,7 @@ use phalanx::simulation::{Testbed, for_each_seed};
 use phalanx::{Credentials, Event, Node, StreamItem};
 use phalanx_common::Timestamp;
 use phalanx_gossip::wire::message::{GossipMessage, encode_message};
-use phalanx_node::{AdminHandle, Diagnosis, ProblemCode};
+use phalanx_node::{AdminHandle, ProblemCode};
 use phalanx_test_support::{TestCa, TestCertificate, seeds};
 use phalanx_trust::{CertificateInfo, certificates_from_pem};
 use rcgen::{CertificateParams, date_time_ymd};
@@ -402,7 +402,7 @@ pub(crate) fn key_hash(pem: &str) -> String {
 }
 
 pub(super) fn has_failed_reload(node: &Node) -> bool {
-    let problems = Diagnosis::of(node).problems;
+    let problems = node.diagnosis().problems;
     problems
         .iter()
         .any(|it| it.code == ProblemCode::ReloadFailed)

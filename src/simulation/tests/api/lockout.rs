@@ -12,7 +12,7 @@ use crate::{
 };
 use phalanx_common::RefusalCode;
 use phalanx_gossip::member::Generation;
-use phalanx_node::{Diagnosis, Node, NodeBuilder, NodeConfig, ProblemCode};
+use phalanx_node::{Node, NodeBuilder, NodeConfig, ProblemCode};
 use phalanx_protocol::QuorumStatus;
 use phalanx_test_support::seeds;
 use phalanx_trust::{CertificateInfo, ClientAuth, Credentials, certificates_from_pem};
@@ -87,7 +87,7 @@ impl Cluster {
 
     #[track_caller]
     fn assert_reports(&self, node: usize, code: ProblemCode, refusal: RefusalCode) {
-        let problems = Diagnosis::of(&self.nodes[node]).problems;
+        let problems = self.nodes[node].diagnosis().problems;
         assert!(
             problems
                 .iter()

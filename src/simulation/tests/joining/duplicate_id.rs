@@ -9,7 +9,7 @@ use super::{addrs, is_whole, sees};
 use crate::tests::{TestResult, secs};
 use crate::{CertValidity, CertificateAuthority, NodeCertificate, Testbed, for_each_seed};
 use phalanx_common::RefusalCode;
-use phalanx_node::{AdminHandle, Diagnosis, Node, NodeBuilder, ProblemCode};
+use phalanx_node::{AdminHandle, Node, NodeBuilder, ProblemCode};
 use phalanx_test_support::seeds;
 use phalanx_trust::Credentials;
 
@@ -103,7 +103,7 @@ impl Site {
 }
 
 fn reports_id_in_use(node: &Node) -> bool {
-    let problems = Diagnosis::of(node).problems;
+    let problems = node.diagnosis().problems;
     problems.iter().any(|it| {
         it.code == ProblemCode::NodeRefused && it.refusal == Some(RefusalCode::MemberIdInUse)
     })
@@ -127,12 +127,12 @@ fn duplicate_postpones_joiners() {
         let joiner = site.broker(5, 3, &[3]).start().await?;
         expect_postponed(&joiner, &duplicate).await;
 
-        let problems = Diagnosis::of(&joiner).problems;
+        let problems = joiner.diagnosis().problems;
         assert_eq!(problems[0].code, ProblemCode::NotReady);
         let remedy = &problems[0].remedy;
         assert!(remedy.contains("`phalanx status` on"), "{remedy}");
         for broker in &brokers {
-            assert_eq!(Diagnosis::of(broker).problems, []);
+            assert_eq!(broker.diagnosis().problems, []);
         }
         Ok(())
     });

@@ -10,7 +10,7 @@ use crate::{FaultEffect, Latency, RuleId, Testbed, for_each_seed};
 use phalanx_common::RefusalCode::ClustersOverlap;
 use phalanx_common::RefusalHelp;
 use phalanx_gossip::member::Role;
-use phalanx_node::{AdminHandle, DEFAULT_PORT, Diagnosis, Node, NodeBuilder};
+use phalanx_node::{AdminHandle, DEFAULT_PORT, Node, NodeBuilder};
 use phalanx_test_support::seeds;
 
 const HOSTS: [u8; 8] = [1, 2, 3, 4, 5, 6, 7, 8];
@@ -112,7 +112,7 @@ fn gateway_listing_both_clusters_stops_no_broker() {
         assert!(is_whole(&old) && is_whole(&new));
         assert_ne!(sees(&old[0], &gateway), sees(&new[0], &gateway));
         for broker in old.iter().chain(&new) {
-            assert_eq!(Diagnosis::of(broker).problems, []);
+            assert_eq!(broker.diagnosis().problems, []);
         }
         Ok(())
     });
@@ -160,7 +160,7 @@ fn rollback_waits_until_tombstones_are_forgotten() {
         gateway.set_contact_points(addrs(OLD)).await?;
         sleep(RETRY_TIME).await;
         assert!(is_whole(&old) && !sees(&old[0], &gateway));
-        let problems = Diagnosis::of(&gateway).problems;
+        let problems = gateway.diagnosis().problems;
         let mut texts = problems
             .iter()
             .map(|it| format!("{}; {}", it.text, it.remedy));

@@ -9,7 +9,7 @@ use super::member::Member;
 use super::number;
 use super::promises::{GOSSIP_TIME, Promise, Run, Verdicts};
 use crate::NodeId;
-use phalanx_node::{Diagnosis, ProblemCode};
+use phalanx_node::ProblemCode;
 
 impl Member {
     /// Records the members that the node says it has locked out.
@@ -18,7 +18,9 @@ impl Member {
         if setup.rollout.is_none() && setup.revocation.is_none() {
             return;
         }
-        let members: BTreeSet<_> = Diagnosis::of(&self.node)
+        let members: BTreeSet<_> = self
+            .node
+            .diagnosis()
             .problems
             .iter()
             .filter(|problem| problem.code == ProblemCode::MemberDistrusted)

@@ -15,7 +15,7 @@ use super::setup::{Bug, Setup};
 use super::{Cluster, TestResult, name, number, secs};
 use crate::model::rng::SimRng;
 use crate::{FaultEffect, FaultRule, IpProtocol, LinkSet, NodeId};
-use phalanx_node::{Diagnosis, Node, ProblemCode};
+use phalanx_node::{Node, ProblemCode};
 
 /// How long a cut may go unreported.
 const REPORT_TIME: Duration = secs(90);
@@ -46,7 +46,8 @@ fn blamed_by(node: &Node, setup: &Setup) -> BTreeSet<NodeId> {
     match setup.imitated_bug {
         Some(Bug::SilentReplicationFailure) => BTreeSet::new(),
         Some(Bug::FalseReplicationWarning) => setup.nodes().collect(),
-        _ => Diagnosis::of(node)
+        _ => node
+            .diagnosis()
             .problems
             .iter()
             .filter(|problem| problem.code == ProblemCode::ReplicationFailing)
