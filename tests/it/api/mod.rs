@@ -7,6 +7,7 @@ mod cluster;
 mod config;
 mod credentials;
 mod custom_event_loop;
+mod cut_off;
 mod embedded;
 mod events;
 mod faulty_runtime;
