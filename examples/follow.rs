@@ -15,7 +15,13 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
         .credentials(Credentials::files("certs/dev.pem", "certs/dev.key"))
         .start()
         .await?;
-    leave_on_signal(node.clone())?;
+    let leaving = node.clone();
+    tokio::spawn(async move {
+        tokio::signal::ctrl_c().await.unwrap();
+        leaving.leave(std::time::Duration::from_secs(5)).await;
+    });
+    #[cfg(unix)]
+    leave_on_sigterm(node.clone())?;
     node.ready().await?;
     if node.live().len() == 1 {
         eprintln!("found no other member at {contact} yet");
@@ -33,27 +39,15 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     Ok(())
 }
 
-/// Leaves the cluster on Ctrl-C or on SIGTERM, the signal that Docker, systemd and Kubernetes use
-/// to stop a process.
-fn leave_on_signal(node: Node) -> std::io::Result<()> {
-    #[cfg(unix)]
-    let (mut interrupt, mut terminate) = {
-        use tokio::signal::unix::{SignalKind, signal};
-        (
-            signal(SignalKind::interrupt())?,
-            signal(SignalKind::terminate())?,
-        )
-    };
-    #[cfg(windows)]
-    let (mut interrupt, mut terminate) = (
-        tokio::signal::windows::ctrl_c()?,
-        tokio::signal::windows::ctrl_close()?,
-    );
+/// Leaves the cluster on SIGTERM, the signal that Docker, systemd and Kubernetes use to stop a
+/// process.
+#[cfg(unix)]
+fn leave_on_sigterm(node: Node) -> std::io::Result<()> {
+    use tokio::signal::unix::{SignalKind, signal};
+
+    let mut terminate = signal(SignalKind::terminate())?;
     tokio::spawn(async move {
-        tokio::select! {
-            _ = interrupt.recv() => {}
-            _ = terminate.recv() => {}
-        }
+        terminate.recv().await;
         node.leave(std::time::Duration::from_secs(5)).await;
     });
     Ok(())
