@@ -33,6 +33,12 @@ fn reused_address_does_not_split_cluster() {
     for_each_seed([43, 48, 63], run);
 }
 
+/// This run needs longer than 8 s per member to become whole.
+#[test]
+fn slow_refused_merge_stays_within_limit() {
+    for_each_seed([202_463], run);
+}
+
 async fn run(network: Testbed) -> TestResult {
     let mut cluster = Cluster::new(network.clone());
     println!("{:?}", cluster.setup);
