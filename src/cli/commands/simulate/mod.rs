@@ -136,10 +136,30 @@ mod tests {
     use clap::Parser;
     use phalanx_test_support::{assert_child_passes, child_test, is_child_test};
 
-    use super::seed_sweep::SeedRunResult;
+    use super::seed_sweep::{SeedRun, SeedRunResult};
     use super::*;
     use crate::{Cli, CliCommand};
     use phalanx_simulation::scenario::LoadedScenario;
+
+    /// Plans the jobs for a trivial scenario.
+    fn plan(flags: &[&str]) -> (SimulateArgs, Vec<SeedRun>) {
+        let text = "{version: 1, name: a, about: Nothing., cost: quick, duration: 1s, nodes: {count: 1}, expect: {only_invariants: true}}";
+        let loaded = LoadedScenario::parse(text, Path::new("a.yaml")).unwrap();
+        let cli = Cli::parse_from(["phalanx", "simulate", "a.yaml"].iter().chain(flags));
+        let CliCommand::Simulate(args) = cli.command else {
+            panic!("expected the `simulate` command");
+        };
+        let jobs = seed_sweep::plan_jobs(&[Arc::new(loaded)], &Overrides::default(), &args);
+        (args, jobs)
+    }
+
+    #[test]
+    fn seeds_only_run_twice_on_request() {
+        let (_, jobs) = plan(&["--seeds", "1..2"]);
+        assert!(jobs.iter().all(|job| !job.is_run_twice));
+        let (_, jobs) = plan(&["--seeds", "1..2", "--twice"]);
+        assert!(jobs.iter().all(|job| job.is_run_twice));
+    }
 
     /// Real scenarios are deterministic, so the test fakes the second run's hash.
     #[test]
@@ -148,15 +168,8 @@ mod tests {
         if !is_child_test() {
             return assert_child_passes(&mut child_test(&[]));
         }
-        let text = "{version: 1, name: a, about: Nothing., cost: quick, duration: 1s, nodes: {count: 1}, expect: {only_invariants: true}}";
-        let loaded = LoadedScenario::parse(text, Path::new("a.yaml")).unwrap();
-        let cli = Cli::parse_from(["phalanx", "simulate", "a.yaml", "--twice", "--no-shrink"]);
-        let CliCommand::Simulate(args) = cli.command else {
-            panic!("expected the `simulate` command");
-        };
+        let (args, jobs) = plan(&["--twice", "--no-shrink"]);
         for (injected, expected) in [(None, 0), (Some(7), 3)] {
-            let jobs =
-                seed_sweep::plan_jobs(&[Arc::new(loaded.clone())], &Overrides::default(), &args);
             let mut reporter = SeedSweepReporter::new(&args, &jobs);
             seed_sweep::run_all(&jobs, &args, |job, result| {
                 let other_hash = result.other_hash.or(injected);

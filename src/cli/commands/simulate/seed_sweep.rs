@@ -32,7 +32,7 @@ pub(super) struct SeedRun {
     pub(super) replay_command: String,
     /// Whether this is the scenario's last seed.
     pub(super) is_last: bool,
-    is_run_twice: bool,
+    pub(super) is_run_twice: bool,
 }
 
 #[derive(Debug)]
@@ -66,7 +66,7 @@ pub(super) fn plan_jobs(
             seed,
             replay_command: overrides.replay_command(&loaded.file, seed),
             is_last: seed == last,
-            is_run_twice: args.twice || (is_quick && seed == args.seeds.first),
+            is_run_twice: args.twice,
         }));
     }
     jobs

@@ -64,7 +64,7 @@ fn shipped(path: &str) -> String {
 fn assert_scenarios_pass(directory: &str, names: &[&str]) {
     for name in names {
         let file = shipped(&format!("{directory}/{name}.yaml"));
-        let run = simulate(repository(), &[&file, "--no-shrink"]);
+        let run = simulate(repository(), &[&file, "--no-shrink", "--twice"]);
         assert_eq!(run.code, 0, "{}{}", run.stdout, run.stderr);
         let verdict = format!("pass  {name}, seed 1");
         assert!(run.stdout.contains(&verdict), "{}", run.stdout);
