@@ -1,5 +1,6 @@
 //! Node ids, and the sets of nodes and links that fault rules apply to.
 
+use std::borrow::Borrow;
 use std::collections::BTreeSet;
 
 /// Identifies a node in a simulated network.
@@ -168,20 +169,42 @@ pub(crate) type NodeNameFn<'n> = &'n dyn Fn(NodeId) -> &'n str;
 /// Descriptions are truncated after this many names.
 const NAMES_MAX: usize = 8;
 
-impl NodeSet {
-    fn describe(&self, name: NodeNameFn<'_>, separator: &str) -> String {
-        let names: Vec<_> = self.iter().map(name).collect();
-        match names.len() {
-            ..=NAMES_MAX => names.join(separator),
-            len => format!("{}{separator}… ({len})", names[..NAMES_MAX].join(separator)),
-        }
+/// Lists nodes by name. Long lists use ranges such as `n1..n45`, as scenarios do.
+pub(crate) fn list_names<'n>(names: impl IntoIterator<Item = &'n str>) -> String {
+    let mut names: Vec<_> = names.into_iter().collect();
+    if names.len() <= NAMES_MAX {
+        return names.join(", ");
+    }
+    let number = |name: &str| name.strip_prefix('n')?.parse::<u32>().ok();
+    names.sort_by_key(|name| number(name));
+    let ranges = names
+        .chunk_by(|one, next| {
+            number(one)
+                .zip(number(next))
+                .is_some_and(|(a, b)| b - a == 1)
+        })
+        .map(|run| match run {
+            [first, .., last] => format!("{first}..{last}"),
+            _ => run.concat(),
+        });
+    join_truncated(&ranges.collect::<Vec<_>>(), ", ", names.len())
+}
+
+/// Joins `items`, giving the total number of nodes if some must be left out.
+fn join_truncated(items: &[impl Borrow<str>], separator: &str, nodes: usize) -> String {
+    match items.len() {
+        ..=NAMES_MAX => items.join(separator),
+        _ => format!(
+            "{}{separator}… ({nodes})",
+            items[..NAMES_MAX].join(separator)
+        ),
     }
 }
 
 impl LinkSet {
     /// Describes the links for the transcript.
     pub(crate) fn describe(&self, name: NodeNameFn<'_>) -> String {
-        let of = |nodes: &NodeSet| nodes.describe(name, ", ");
+        let of = |nodes: &NodeSet| list_names(nodes.iter().map(name));
         match self {
             Self::Across(NodeGroups(groups)) => {
                 let groups: Vec<_> = groups.iter().map(of).collect();
@@ -190,9 +213,10 @@ impl LinkSet {
             Self::All => "everywhere".into(),
             Self::Between(one, other) => {
                 // A node in both sets, such as an isolated node, forms a side of its own.
+                let alone: Vec<_> = one.0.intersection(&other.0).copied().map(name).collect();
                 let mut sides = vec![
                     of(&NodeSet(&one.0 - &other.0)),
-                    NodeSet(&one.0 & &other.0).describe(name, " | "),
+                    join_truncated(&alone, " | ", alone.len()),
                     of(&NodeSet(&other.0 - &one.0)),
                 ];
                 sides.retain(|side| !side.is_empty());

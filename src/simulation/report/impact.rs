@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use serde::Serialize;
 
-use crate::model::nodes::{NodeId, components};
+use crate::model::nodes::{NodeId, components, list_names};
 use crate::scenario::{PlannedFault, ScenarioCase};
 use crate::transcript::{ObservedChange, ProcessState, Transcript, TranscriptEntry};
 use phalanx_gossip::member::{Generation, MemberState, MemberVersion};
@@ -24,7 +24,7 @@ type Pair = (NodeId, NodeId);
 
 /// The side of a partition that detected it well before the rest of the cluster. If several sides
 /// did so at about the same time, they count as one.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct EarlyDetection {
     /// The number of nodes on this side.
     pub nodes: usize,
@@ -33,6 +33,9 @@ pub struct EarlyDetection {
     /// The time from the start of the fault until this side had marked all of its lost members as
     /// dead or left.
     pub after_ms: u64,
+    /// The names of the nodes that never found out, or else of those that found out late.
+    #[serde(skip)]
+    pub late: String,
 }
 
 /// One fault and the cluster's reaction to it. Anything that never happened is `None`.
@@ -87,13 +90,15 @@ impl FaultImpact {
         if let Some(suspected) = self.suspected_after_ms {
             parts.push(after("first suspected", suspected));
         }
-        let early = self.known_early.map(|side| {
+        let early = self.known_early.as_ref().map(|side| {
             let event = format!("known to {} of {} nodes", side.nodes, side.out_of);
-            after(&event, side.after_ms)
+            (after(&event, side.after_ms), &side.late)
         });
         let detection = match (early, self.known_to_all_after_ms, self.first_death_after_ms) {
-            (Some(early), Some(known), _) => early + &after(" and to all", known),
-            (Some(early), None, _) => early + " but not to the rest",
+            (Some((early, late)), Some(known), _) => {
+                format!("{early} and {} (last: {late})", after("to all", known))
+            }
+            (Some((early, late)), None, _) => format!("{early} but not to {late}"),
             (None, Some(known), _) => after("known to all", known),
             (None, None, Some(death)) => after("first death", death),
             (None, None, None) if parts.is_empty() => "raised no suspicion".to_owned(),
@@ -198,7 +203,7 @@ pub fn fault_impacts(
         replay.apply_edge(at, edge, index);
     }
     for tracker in &mut replay.trackers {
-        tracker.impact.known_early = tracker.early_detection(end);
+        tracker.impact.known_early = tracker.early_detection(end, transcript);
         tracker.impact.stopped_early = end < case.scenario.duration.0;
     }
     merge_unnoticed_repetitions(replay.trackers)
@@ -315,9 +320,10 @@ impl Tracker<'_> {
     }
 
     /// Compares the sides' detection times once the run has reached its `end`.
-    fn early_detection(&self, end: Duration) -> Option<EarlyDetection> {
-        let mut observers: Vec<_> = self.unaware.iter().map(|(observer, _)| *observer).collect();
-        observers.dedup();
+    fn early_detection(&self, end: Duration, transcript: &Transcript) -> Option<EarlyDetection> {
+        let mut late: Vec<_> = self.unaware.iter().map(|(observer, _)| *observer).collect();
+        late.dedup();
+        let mut observers = late.clone();
         observers.extend(self.aware_after_ms.keys());
         let out_of = observers.len();
         let sides = components(observers, |one, other| self.fault.separates(one, other));
@@ -336,10 +342,18 @@ impl Tracker<'_> {
         // A side that never found out is only late if the fault lasted long enough to tell.
         let waited = self.impact.known_to_all_after_ms.or(self.impact.lasted_ms);
         let waited = waited.unwrap_or_else(|| self.since_start(end));
-        (nodes < out_of && waited > cutoff).then_some(EarlyDetection {
+        if late.is_empty() {
+            let slow = self
+                .aware_after_ms
+                .iter()
+                .filter(|(_, time)| **time > cutoff);
+            late.extend(slow.map(|(node, _)| node));
+        }
+        (nodes < out_of && waited > cutoff).then(|| EarlyDetection {
             nodes,
             out_of,
             after_ms,
+            late: list_names(late.iter().map(|node| transcript.name_of(*node))),
         })
     }
 
@@ -609,7 +623,7 @@ mod tests {
             .filter(|it| it.subject == NodeId(4) && it.to.state == MemberState::Dead);
         let last = millis(transcript.elapsed(deaths.last().unwrap().at));
         let took = format_millis(last - 10_000);
-        let expected = format!("known to 4 of 5 nodes after {took} but not to the rest");
+        let expected = format!("known to 4 of 5 nodes after {took} but not to n5");
         assert!(impacts[0].effect().contains(&expected), "{impacts:?}");
     }
 

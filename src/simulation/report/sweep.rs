@@ -55,7 +55,7 @@ fn reactions(occurrences: &[&FaultImpact]) -> Vec<String> {
         ))
     };
     let deaths = times(|it| it.first_death_after_ms);
-    let early = times(|it| Some(it.known_early?.after_ms));
+    let early = times(|it| Some(it.known_early.as_ref()?.after_ms));
     let known = times(|it| it.known_to_all_after_ms);
     let recoveries = times(|it| it.recovered_after_ms.filter(|took| *took > 0));
     let unrecovered = occurrences

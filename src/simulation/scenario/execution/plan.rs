@@ -9,6 +9,7 @@ use std::time::Duration;
 use super::action::FaultAction;
 use super::expand::{expand_fault, start_each, undo_action};
 use super::planned_fault::PlannedFault;
+use crate::model::nodes::list_names;
 use crate::model::rng::SimRng;
 use crate::scenario::SETTLE_TIME_MAX;
 use crate::scenario::spec::chaos::FaultMix;
@@ -316,9 +317,6 @@ fn split_entry(
     }
 }
 
-/// The maximum number of nodes named in a fault span.
-const NAMES_MAX: usize = 8;
-
 /// Describes a fault for the report.
 fn fault_span(
     entry: usize,
@@ -332,16 +330,11 @@ fn fault_span(
     let name = key.map_or("fault", String::as_str);
     let names: Vec<_> = nodes
         .iter()
-        .take(NAMES_MAX)
         .map(|node| format!("n{}", node_number(*node)))
         .collect();
-    let more = match nodes.len().saturating_sub(NAMES_MAX) {
-        0 => String::new(),
-        more => format!(" and {more} more"),
-    };
     FaultSpan {
         row: format!("{name} of entry {entry}"),
-        text: format!("{name} {}{more}", names.join(", ")),
+        text: format!("{name} {}", list_names(names.iter().map(String::as_str))),
         from,
         to,
         nodes: nodes.to_vec(),

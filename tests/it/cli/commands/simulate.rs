@@ -182,7 +182,7 @@ fn every_output_shows_when_each_side_knew() {
     let print = |flag, value| simulate(dir.path(), &["a.yaml", flag, value]).stdout;
 
     let printed = print("--report", ".");
-    let both = r"known to 4 of 5 nodes after (\S+) s and to all after (\S+) s";
+    let both = r"known to 4 of 5 nodes after (\S+) s and to all after (\S+) s \(last: n5\)";
     let both = regex_lite::Regex::new(both).unwrap();
     let times = both.captures(&printed).expect(&printed);
     let page = fs::read_to_string(dir.path().join("a-1.html")).unwrap();
@@ -198,6 +198,31 @@ fn every_output_shows_when_each_side_knew() {
 
     let sweep = print("--seeds", "1..2");
     assert!(sweep.contains("known to one side: "), "{sweep}");
+}
+
+#[test]
+fn long_node_lists_are_printed_as_ranges() {
+    let dir = TempDir::new().unwrap();
+    let scenario = "\
+nodes: {groups: [{name: a, count: 11}, {name: b, count: 9, tls: true, contacts: n1, start: {at: 5s}}]}
+timeline:
+  - {at: 10s, cut: {a: n1..n9, b: n10..n11}, for: 1s}
+  - {at: 20s, pause: [n1, n3..n11], for: 1s}
+";
+    fs::write(dir.path().join("a.yaml"), scenario).unwrap();
+    let run = simulate(dir.path(), &["a.yaml", "--no-shrink"]);
+    for expected in [
+        "n12..n20 tried to join",
+        "cut between n1..n9 | n10, n11 for",
+        "pause n1, n3..n11 for",
+    ] {
+        assert!(
+            run.stdout.contains(expected),
+            "{}{}",
+            run.stdout,
+            run.stderr
+        );
+    }
 }
 
 #[test]
