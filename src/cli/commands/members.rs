@@ -12,8 +12,11 @@ use crate::client::{self, ClientArgs, ClientError};
 use crate::term::exit::{CommandError, CommandResult};
 use crate::term::output::{OutputFormat, columns, print, print_json};
 use crate::term::terminal::{ProgressLine, clip, colour_by_state};
-use phalanx_admin::{MemberView, MetadataView, PeerConnectivityView, TopologyView};
+use phalanx_admin::{
+    DiagnosisView, MemberView, MetadataView, PeerConnectivityView, ProblemView, TopologyView,
+};
 use phalanx_gossip::member::{MemberId, MemberState};
+use phalanx_node::ProblemCode;
 use phalanx_protocol::QuorumStatus;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -57,6 +60,9 @@ pub(crate) fn run(args: &MembersArgs) -> CommandResult {
             Err(_) => false,
         };
         let shown = show(args).await;
+        if shown.is_ok() {
+            warn_if_cut_off(&args.target).await;
+        }
         if is_met {
             return shown;
         }
@@ -100,6 +106,17 @@ async fn show(args: &MembersArgs) -> CommandResult {
         topology.cluster,
         quorum_line(&topology)
     ))
+}
+
+/// Warns that the list may be stale, since a node that is cut off can take minutes to notice that
+/// each member is unreachable. The list has already been printed, so a failed request is ignored.
+async fn warn_if_cut_off(target: &ClientArgs) {
+    let is_cut_off = |problem: &ProblemView| problem.code == ProblemCode::CutOff.as_str();
+    if let Ok(diagnosis) = client::get::<DiagnosisView>(&target.admin, "/problems").await
+        && diagnosis.problems.iter().any(is_cut_off)
+    {
+        eprintln!("warning: this node may be cut off, so other members' states may be out of date");
+    }
 }
 
 async fn fetch_metadata(target: &ClientArgs) -> Result<MetadataByMember, ClientError> {
