@@ -75,7 +75,8 @@ pub(super) async fn open(
         .transpose()?;
     let stream = TcpStream::connect(&addrs[..]).await.map_err(|error| {
         let help = "check that the node is running and that this is its management port \
-            (MANAGEMENT_SERVER_PORT)";
+            (MANAGEMENT_SERVER_PORT), which by default only listens on loopback \
+            (MANAGEMENT_SERVER_ADDRESS)";
         ClientErrorKind::NoResponse(ErrorReport::new(error.to_string(), help))
     })?;
     let Some(config) = config else {

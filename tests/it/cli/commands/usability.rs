@@ -38,6 +38,16 @@ fn admin_address_comes_from_flag_or_env() {
 }
 
 #[test]
+fn refused_connection_mentions_loopback_default() {
+    let fixture = BrokerFixture::new(1);
+    let (code, _, err) = fixture.run_admin(0, &["members"]);
+    assert_eq!(code, Some(1), "{err}");
+    for words in ["loopback", "MANAGEMENT_SERVER_ADDRESS"] {
+        assert!(err.contains(words), "{err}");
+    }
+}
+
+#[test]
 fn invalid_admin_address_is_usage_error() {
     for wrong in ["ftp://127.0.0.1:9600", "127.0.0.1:9600/members", ""] {
         for args in [
