@@ -6,8 +6,8 @@ const CERTIFICATES = 60_000;
 const DOCTOR = 35_000;
 
 const view = { diagnosis: null, topology: null, refusals: [], certificates: null, peerChecks: null };
-// Newest first.
-let events = [];
+// Newest first, or null until they have been fetched.
+let events = null;
 let [lastResponse, locked, running] = [null, false, false];
 let [next, streaming] = [null, true];
 let [certificatesAt, memberEventAt] = [0, 0];
@@ -92,6 +92,7 @@ async function streamEvents() {
         const recent = await getJson("events/recent");
         events = recent.events.reverse();
         last = recent.last;
+        drawTimeline(events);
       }
       streaming = true;
       for await (const message of messages(last)) last = handleMessage(message) ?? last;

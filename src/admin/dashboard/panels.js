@@ -79,6 +79,7 @@ function keepNewest(events) {
 }
 
 function drawTimeline(events) {
+  if (!events) return;
   const wanted = byId("filter").value.trim().toLowerCase();
   const found = events.filter(({ text, member, address }) => `${text} ${member ?? ""} ${address ?? ""}`.toLowerCase().includes(wanted));
   const listed = [];

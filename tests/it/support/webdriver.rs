@@ -89,6 +89,12 @@ impl BrowserPage {
         self.command("url", &json!({ "url": url }));
     }
 
+    /// Runs a script in every page loaded from now on, before the page's own scripts.
+    pub(crate) fn run_on_load(&self, script: &str) {
+        let params = json!({ "source": script });
+        self.chromium("Page.addScriptToEvaluateOnNewDocument", &params);
+    }
+
     /// Runs a script and returns its result.
     pub(crate) fn run(&self, script: &str) -> Value {
         self.command("execute/sync", &json!({ "script": script, "args": [] }))

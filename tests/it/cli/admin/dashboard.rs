@@ -83,6 +83,32 @@ fn browser_dashboard_shows_joins_refusals_and_deaths() {
 
 #[ignore = "slow; run by `.ci/run book`"]
 #[test]
+fn browser_dashboard_shows_past_events_immediately() {
+    let Some(page) = BrowserPage::open() else {
+        return;
+    };
+    let fixture = BrokerFixture::new(1);
+    let brokers = fixture.start_cluster(&[BrokerSecurity::Plain]);
+    wait_until("there is an event", TIMEOUT, || {
+        let text = brokers[0].get("/events/recent")?.to_string();
+        text.contains("is ready").then_some(()).ok_or(text)
+    });
+    page.run_on_load(
+        "new MutationObserver(() => window.firstTimeline ||= document.getElementById('timeline')?.textContent)
+            .observe(document, { childList: true, subtree: true });
+        // A hidden tab only polls once.
+        Object.defineProperty(document, 'hidden', { value: true })",
+    );
+    visit(&page, &fixture);
+    let first = wait_until("the timeline is drawn", TIMEOUT, || {
+        let text = page.run("return window.firstTimeline || null");
+        text.as_str().map(str::to_owned).ok_or_else(String::new)
+    });
+    assert!(first.contains("is ready"), "{first}");
+}
+
+#[ignore = "slow; run by `.ci/run book`"]
+#[test]
 fn browser_dashboard_follows_metadata() {
     let Some(page) = BrowserPage::open() else {
         return;
