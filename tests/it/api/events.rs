@@ -7,8 +7,38 @@ use phalanx::members::DeathCause;
 use phalanx::options::SwimConfig;
 use phalanx::simulation::{Testbed, for_each_seed};
 use phalanx::{Event, EventStream, Node, StreamItem};
+use phalanx_node::AdminHandle;
 use phalanx_test_support::{quick_or_full, seeds};
+use tokio::io::AsyncWriteExt;
 use tokio::time::{sleep, timeout};
+use tracing_subscriber::filter::LevelFilter;
+
+#[test]
+fn aborted_inbound_handshake_is_not_a_refusal() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let subscriber = tracing_subscriber::fmt()
+        .with_max_level(LevelFilter::DEBUG)
+        .with_writer(file.reopen().unwrap())
+        .finish();
+    let _default = tracing::subscriber::set_default(subscriber);
+    for_each_seed([1], async |network| {
+        let node = network.node("1").start().await?;
+        let client = network.node("client").config()?.runtime.unwrap();
+        // The start of a TLS record, and the start of a plaintext frame.
+        for bytes in [&[0x16, 3, 1][..], b"P"] {
+            let mut stream = client.connect(node.addr(), [0; 4].into()).await?;
+            stream.write_all(bytes).await?;
+            stream.shutdown().await?;
+            sleep(Duration::from_secs(2)).await;
+        }
+        assert_eq!(AdminHandle::new(&node).refusals(), []);
+        Ok(())
+    });
+    let log = fs::read_to_string(file.path()).unwrap();
+    let lines = log.matches("incoming connection was lost during the handshake");
+    assert_eq!(lines.count(), 2, "{log}");
+    assert!(!log.contains("Unreachable"), "{log}");
+}
 
 #[test]
 fn log_rate_limit_drops_no_member_events() {
