@@ -111,12 +111,13 @@ impl BrokerFixture {
         let contacts = contacts
             .iter()
             .map(|id| format!("127.0.0.1:{}", self.port(*id)));
+        let contacts = contacts.reduce(|list, contact| format!("{list},{contact}"));
         let mut variables = vec![
             ("ZEEBE_BROKER_CLUSTER_NODEID", id.to_string()),
             ("ZEEBE_BROKER_CLUSTER_CLUSTERSIZE", self.size.to_string()),
             (
                 "ZEEBE_BROKER_CLUSTER_INITIALCONTACTPOINTS",
-                contacts.collect::<Vec<_>>().join(","),
+                contacts.unwrap_or_else(|| "[]".to_owned()),
             ),
             ("ZEEBE_BROKER_NETWORK_HOST", "127.0.0.1".to_owned()),
             (
