@@ -19,7 +19,7 @@ const STRONG_LEN: usize = 16;
 /// Tokens with fewer distinct characters than this are considered weak.
 const STRONG_CHARACTERS: usize = 8;
 /// A token with this many random characters is strong, whichever words it also contains.
-const RANDOM_LEN: usize = 24;
+const RANDOM_LEN: usize = 20;
 /// Common and placeholder words, which make a token weak unless it also has a random part.
 const WEAK_WORDS: [&str; 12] = [
     "0123456",
@@ -219,7 +219,7 @@ fn read(file: &PathBuf) -> Result<Zeroizing<String>, TokenLoadError> {
 fn weakness(token: &[u8]) -> Option<&'static str> {
     let token = std::str::from_utf8(token).expect("tokens are read from UTF-8 text");
     let lower = Zeroizing::new(token.to_lowercase());
-    if WEAK_WORDS.iter().any(|word| lower.contains(word)) && !has_random_part(&lower) {
+    if WEAK_WORDS.iter().any(|word| lower.contains(word)) && !has_random_part(token) {
         Some("it contains a common placeholder word")
     } else if token.len() < STRONG_LEN {
         Some("it is shorter than 16 characters")
@@ -230,21 +230,24 @@ fn weakness(token: &[u8]) -> Option<&'static str> {
     }
 }
 
-/// Returns whether enough of a lower-case token remains once its words, such as a label, are
-/// removed.
+/// Returns whether enough of a token remains once its words, such as a label, are removed.
 fn has_random_part(token: &str) -> bool {
-    let mut rest = Zeroizing::new(token.to_owned());
+    let parts = token.split(['-', '_', '.', '/']).filter(|it| !is_words(it));
+    let mut rest = Zeroizing::new(Vec::from_iter(parts).join("_"));
+    rest.make_ascii_lowercase();
     for word in WEAK_WORDS {
         rest = Zeroizing::new(rest.replace(word, "_"));
     }
-    let is_word = |part: &str| part.len() < STRONG_LEN && part.chars().all(char::is_alphabetic);
     // Use a set, since repeating a part adds no randomness.
-    let parts: BTreeSet<_> = rest.split(['-', '_', '.']).collect();
-    let random = parts
-        .iter()
-        .filter(|it| !is_word(it))
-        .flat_map(|it| it.chars());
+    let parts: BTreeSet<_> = rest.split('_').collect();
+    let random = parts.iter().flat_map(|it| it.chars());
     random.clone().count() >= RANDOM_LEN && is_varied(random)
+}
+
+/// Returns whether `text` looks like words, in any case. Random letters are about half capitals.
+fn is_words(text: &str) -> bool {
+    let capitals = text.matches(char::is_uppercase).count();
+    text.chars().all(char::is_alphabetic) && (capitals == text.len() || 3 * capitals < text.len())
 }
 
 fn is_varied(characters: impl Iterator<Item = char>) -> bool {
@@ -267,9 +270,10 @@ mod tests {
             ("zeebe_9f3c7be1d04a58e26b7fa0c3d81e5b44", false),
             ("9f3c7be1d04a5123456fa0c3d81e5b4451c07ae9", false),
             ("phalanx-token-3f0c9b1e-cafe-4d27-9a41-7be05c86d2f3", false),
-            ("zeebe_Xq3-vR8_kTz0mBw-7LhY2sNd_eP5uJc9Ga-4fHi1oKs", false),
+            ("zeebe_kf2apQQWuAatBrMTnE-vTZMHtKrp-yXlircf_twcCwQ", false),
             ("REPLACE_ME_WITH_YOUR_SECRET_TOKEN_VALUE", true),
-            ("ReplaceMeWithYourSecretTokenValue", true),
+            ("PleaseReplaceThisWithARandomSecret", true),
+            ("/run/credentials/phalanx-broker.service/join-token", true),
             ("put-a-random-secret-of-at-least-32-characters-here", true),
             ("phalanx_token_xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", true),
             (&"0123456789abcdef".repeat(4), true),
