@@ -55,7 +55,7 @@ impl SettingArgs {
         let contacts = self.join.iter().flat_map(|list| list.split(','));
         let contacts: Vec<_> = contacts.map(with_default_host).collect();
         let contacts = (!contacts.is_empty()).then(|| {
-            // `--join ""` clears the list, whereas a blank value would select the default.
+            // `--join ""` clears the list, whereas a blank value would select a gateway's default.
             if contacts.iter().all(|contact| contact.trim().is_empty()) {
                 "[]".to_owned()
             } else {

@@ -300,7 +300,7 @@ impl<'a> ConfigValidator<'a> {
     fn token(&mut self, setting: &Setting, token: &Secret) {
         if Path::new(token.expose().trim()).exists() {
             let remedy = "use tokenFile to read the token from a file";
-            self.error(setting, "the token is the path of an existing file", remedy);
+            self.error(setting, "the token is an existing path", remedy);
         } else if let Err(cause) = Token::new(token.expose()) {
             let remedy = "generate one with `openssl rand -hex 32`";
             self.error(setting, cause.to_string(), remedy);

@@ -110,7 +110,7 @@ fn blank_section_is_error_or_warning() {
 }
 
 #[test]
-fn blank_list_element_is_never_dropped_silently() {
+fn blank_list_element_is_error_or_warning() {
     let (voters, rules) = (&table::VOTERS, &table::PEER_COMMON_NAME);
     let [voters, rules] = [&**voters, &**rules].map(|row| &row.key(Role::Broker).path);
     assert_verdict(Role::Broker, voters, "[a, '', c]", Verdict::Warning);

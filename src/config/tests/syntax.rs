@@ -134,6 +134,8 @@ fn split_contact_token_is_never_printed() {
             assert!(error.contains("token"), "{error}");
         }
     }
+    let error = load_values(Role::Broker, "", &[(key, "hush-hush@a:1,b")]).unwrap_err();
+    assert!(error.contains("use b:26502"), "{error}");
 }
 
 #[test]

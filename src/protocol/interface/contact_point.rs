@@ -145,12 +145,13 @@ impl FromStr for ContactPoint {
     type Err = ContactPointError;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
+        // This comes first because the other errors quote parts of the input.
+        if text.contains('@') {
+            return Err(ContactPointError::Token);
+        }
         if let Some((scheme, _)) = text.split_once("://") {
             let scheme = scheme.to_owned();
             return Err(ContactPointError::Scheme { scheme });
-        }
-        if text.contains('@') {
-            return Err(ContactPointError::Token);
         }
         if text.contains(['/', '?', '#']) {
             return Err(ContactPointError::Parameters);
