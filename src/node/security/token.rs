@@ -19,7 +19,7 @@ const STRONG_LEN: usize = 16;
 /// Tokens with fewer distinct characters than this are considered weak.
 const STRONG_CHARACTERS: usize = 8;
 /// A token with this many random characters is strong, whichever words it also contains.
-const RANDOM_LEN: usize = 20;
+const RANDOM_LEN: usize = 24;
 /// Common and placeholder words, which make a token weak unless it also has a random part.
 const WEAK_WORDS: [&str; 12] = [
     "0123456",
@@ -244,10 +244,16 @@ fn has_random_part(token: &str) -> bool {
     random.clone().count() >= RANDOM_LEN && is_varied(random)
 }
 
-/// Returns whether `text` looks like words, in any case. Random letters are about half capitals.
+/// Returns whether `text` looks like a word, or like several in camel case.
 fn is_words(text: &str) -> bool {
     let capitals = text.matches(char::is_uppercase).count();
-    text.chars().all(char::is_alphabetic) && (capitals == text.len() || 3 * capitals < text.len())
+    let is_wordlike = if capitals == 0 || capitals == text.len() {
+        text.len() < RANDOM_LEN
+    } else {
+        // About half of all random letters are capitals.
+        3 * capitals < text.len()
+    };
+    is_wordlike && text.chars().all(char::is_alphabetic)
 }
 
 fn is_varied(characters: impl Iterator<Item = char>) -> bool {
@@ -271,7 +277,9 @@ mod tests {
             ("9f3c7be1d04a5123456fa0c3d81e5b4451c07ae9", false),
             ("phalanx-token-3f0c9b1e-cafe-4d27-9a41-7be05c86d2f3", false),
             ("zeebe_kf2apQQWuAatBrMTnE-vTZMHtKrp-yXlircf_twcCwQ", false),
+            ("zeebe_taahlwahmzbqwuwfnwgqshdutrofntcz", false),
             ("REPLACE_ME_WITH_YOUR_SECRET_TOKEN_VALUE", true),
+            ("PutYour32CharacterSecretHere", true),
             ("PleaseReplaceThisWithARandomSecret", true),
             ("/run/credentials/phalanx-broker.service/join-token", true),
             ("put-a-random-secret-of-at-least-32-characters-here", true),
