@@ -145,15 +145,17 @@ impl FromStr for ContactPoint {
     type Err = ContactPointError;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        // This comes first because the other errors quote parts of the input.
-        if text.contains('@') {
-            return Err(ContactPointError::Token);
-        }
-        if let Some((scheme, _)) = text.split_once("://") {
+        // The error quotes the scheme, so anything else before `://` could leak a token.
+        if let Some((scheme, _)) = text.split_once("://")
+            && scheme.chars().all(char::is_alphabetic)
+        {
             let scheme = scheme.to_owned();
             return Err(ContactPointError::Scheme { scheme });
         }
-        if text.contains(['/', '?', '#']) {
+        if text.contains('@') {
+            return Err(ContactPointError::Token);
+        }
+        if text.contains(['/', '?', '#', '=']) {
             return Err(ContactPointError::Parameters);
         }
         if is_list(text) {
