@@ -17,8 +17,9 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
         .await?;
     let leaving = node.clone();
     tokio::spawn(async move {
-        tokio::signal::ctrl_c().await.unwrap();
-        leaving.leave(std::time::Duration::from_secs(5)).await;
+        if tokio::signal::ctrl_c().await.is_ok() {
+            leaving.leave(std::time::Duration::from_secs(5)).await;
+        }
     });
     #[cfg(unix)]
     leave_on_sigterm(node.clone())?;
