@@ -37,6 +37,7 @@ fn report(state: &str, node: &Node) {
     println!("{state}: {diagnosis:.0?} per call, {ratio:.1} times as long as `members`");
 }
 
+#[expect(clippy::disallowed_methods, reason = "a benchmark measures real time")]
 fn median_time<T>(call: impl Fn() -> T) -> Duration {
     let time = |_| {
         let started = Instant::now();
