@@ -1,5 +1,4 @@
-//! Tests that an application can tell when it is cut off, using the code in
-//! `docs/howto/live-view.md`.
+//! Tests when a node without voters reports `CutOff`.
 
 use std::time::Duration;
 
@@ -13,22 +12,16 @@ use tokio::time::{Instant, sleep};
 const BROKERS: usize = 3;
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
-fn should_work_on(node: &Node, key: &str) -> bool {
-    let live = node.live();
-    let is_owner = live.owner(key).is_some_and(|it| it.id() == node.id());
-    is_owner && live.len() > 1 && node.is_ready() && !is_cut_off(node)
-}
-
 fn is_cut_off(node: &Node) -> bool {
     let problems = node.diagnosis().problems;
     problems.iter().any(|it| it.code == ProblemCode::CutOff)
 }
 
-/// Starts some brokers followed by gateways, none of them voters.
-async fn cluster(network: &Testbed, brokers: usize, size: usize) -> Vec<Node> {
+/// Starts [`BROKERS`] brokers followed by gateways, none of them voters.
+async fn cluster(network: &Testbed, size: usize) -> Vec<Node> {
     let mut nodes = Vec::new();
     for id in 0..size {
-        let role = if id < brokers {
+        let role = if id < BROKERS {
             Role::Broker
         } else {
             Role::Gateway
@@ -49,36 +42,10 @@ async fn poll_for(seconds: u64, mut check: impl FnMut()) {
 }
 
 #[test]
-fn isolated_application_takes_over_no_keys() {
-    for brokers in [BROKERS, 0] {
-        for_each_seed(seeds(1..=5), async |network| {
-            let nodes = cluster(&network, brokers, 5).await;
-            let application = &nodes[4];
-            let keys = || {
-                let is_ours = |key: &u8| should_work_on(application, &key.to_string());
-                Vec::from_iter((0..30).filter(is_ours))
-            };
-            let before = keys();
-            assert!(!before.is_empty());
-
-            let outage = network.partition(&[&[0, 1, 2, 3], &[4]]);
-            poll_for(60, || assert!(keys() == before || keys().is_empty())).await;
-            assert_eq!(application.live().len(), 1);
-            assert!(keys().is_empty());
-
-            network.remove_rule(outage);
-            sleep(Duration::from_secs(15)).await;
-            assert_eq!(keys(), before);
-            Ok(())
-        });
-    }
-}
-
-#[test]
 fn cut_off_is_reported_with_first_lost_peer() {
     for isolated in quick_or_full(vec![19], vec![0, 19]) {
         for_each_seed(seeds(1..=5), async |network| {
-            let mut others = cluster(&network, BROKERS, 20).await;
+            let mut others = cluster(&network, 20).await;
             let node = others.remove(isolated);
             let rest = Vec::from_iter(others.iter().map(Node::id));
             let outage = network.partition(&[&[node.id()], &rest]);
@@ -105,7 +72,7 @@ fn cut_off_is_reported_with_first_lost_peer() {
 #[test]
 fn losing_every_gateway_cuts_off_no_broker() {
     for_each_seed(seeds(1..=5), async |network| {
-        let nodes = cluster(&network, BROKERS, 20).await;
+        let nodes = cluster(&network, 20).await;
         let brokers = &nodes[..BROKERS];
         network.partition(&[&[0, 1, 2], &Vec::from_iter(BROKERS..20)]);
         let began = Instant::now();

@@ -19,3 +19,4 @@ mod metrics;
 pub(crate) mod revocation;
 mod rolling_restart;
 mod serialization;
+mod sharding;

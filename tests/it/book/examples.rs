@@ -16,7 +16,7 @@ const QUOTED_FILES: [&str; 6] = [
     "tests/it/api/chaos_tutorial/cache.rs",
     "tests/it/api/chaos_tutorial/mod.rs",
     "tests/it/api/config.rs",
-    "tests/it/api/cut_off.rs",
+    "tests/it/api/sharding.rs",
 ];
 
 fn example_files() -> impl Iterator<Item = PathBuf> {
