@@ -35,13 +35,21 @@ pub(super) fn is_available(runtime: &dyn NodeRuntime, bound: IpAddr, ip: IpAddr)
 /// Returns the source address for reaching `target`.
 ///
 /// A local target may be a virtual IP that later moves to another host, so for a local target this
-/// uses the route to a neighbouring address instead.
+/// prefers the route to a neighbouring address.
 fn source(runtime: &dyn NodeRuntime, target: IpAddr) -> Option<IpAddr> {
     if is_local(runtime, target) {
-        neighbour_source(runtime, target).or(Some(target))
+        neighbour_source(runtime, target).or_else(|| is_up(runtime, target).then_some(target))
     } else {
         runtime.source_ip(target)
     }
+}
+
+/// Returns whether a local address is on an interface that is up. In IPVS mode, kube-proxy gives
+/// every host each Service's address, on an interface that stays down.
+fn is_up(runtime: &dyn NodeRuntime, ip: IpAddr) -> bool {
+    let up = runtime.interface_ips();
+    // Some sandboxes hide the interfaces.
+    up.is_empty() || up.contains(&ip.to_canonical())
 }
 
 /// Returns the source address for reaching `target`'s neighbours, provided it is on the same

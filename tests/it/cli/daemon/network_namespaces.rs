@@ -348,6 +348,49 @@ fn ipv6_only_cluster_needs_no_advertised_host() {
     }
 }
 
+/// In IPVS mode, kube-proxy gives every host each Service's address, on an interface that stays
+/// down. Here, nftables stands in for IPVS and routes the Service to the first node.
+#[ignore = "needs root; run by `.ci/run root`"]
+#[test]
+fn cluster_forms_through_ipvs_service() {
+    let Some(network) = NamespaceNetwork::new(NODES, &["10.77.0.N/24 dev eth0"]) else {
+        return;
+    };
+    let links = "route add default via 10.77.0.254\n\
+                 link add kube-ipvs0 type bridge\n\
+                 addr add 10.96.0.50/32 dev kube-ipvs0\n";
+    let rules = "add table ip t\n\
+                 add chain ip t out { type nat hook output priority -100; }\n\
+                 add rule ip t out ip daddr 10.96.0.50 tcp dport 26502 dnat to 10.77.0.1\n\
+                 add chain ip t post { type nat hook postrouting priority 100; }\n\
+                 add rule ip t post ct status dnat oifname eth0 masquerade\n";
+    for number in 1..=NODES {
+        network.exec(number, &["ip", "-batch", "-"], links);
+        network.exec(number, &["nft", "-f", "-"], rules);
+    }
+    let fixture = BrokerFixture::new(3);
+    let security = fixture.certificates();
+    let _brokers = network.start_cluster(&fixture, &security, "0.0.0.0", "10.96.0.50:26502");
+    network.wait_for_second_node_at("10.77.0.2");
+}
+
+/// Unlike a Service's address, this one is on an interface that is up.
+#[ignore = "needs root; run by `.ci/run root`"]
+#[test]
+fn contact_point_advertises_its_own_host_route() {
+    let addrs = ["192.168.0.N/24 dev eth0", "10.77.0.N/32 dev lo"];
+    let Some(network) = NamespaceNetwork::new(1, &addrs) else {
+        return;
+    };
+    let route = "route add default via 192.168.0.254\n";
+    network.exec(1, &["ip", "-batch", "-"], route);
+    let fixture = BrokerFixture::new(1);
+    let _broker = network.start_pod(&fixture, 1, &[BrokerSecurity::Plain], None);
+    network.wait_until_seen(1, &["0=alive"]);
+    let (_, members, _) = run(&mut network.phalanx(1, &["members"], &[]));
+    assert!(members.contains("10.77.0.1:26502"), "{members}");
+}
+
 /// One node only gets an address after starting, and later moves to a different one.
 #[ignore = "needs root; run by `.ci/run root`"]
 #[test]
