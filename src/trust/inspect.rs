@@ -64,8 +64,8 @@ pub struct CertFileInspection {
     pub certificates: Vec<CertificateDer<'static>>,
     /// The details of each certificate, in the same order.
     pub infos: Vec<CertificateInfo>,
-    /// The chain that a node using this file would present.
-    pub presented: Vec<CertificateDer<'static>>,
+    /// The chain that a node using this file would present, unless it is too large.
+    pub presented: Result<Vec<CertificateDer<'static>>, VerifyError>,
     /// Why other nodes using this file would refuse its first certificate.
     pub error: Option<VerifyError>,
     /// Whether the first certificate is a CA that can't sign handshakes. Only its dates are checked.
@@ -115,6 +115,7 @@ fn verify_leaf(certificates: &[ParsedCertificate], now: Timestamp) -> Result<(),
     if is_ca_only(own) {
         return check_dates(own, now);
     }
+    presented_chain(certificates)?;
     let mut truststore = Truststore::new(IdentityRules::default(), Vec::new());
     truststore.add(certificates.iter().cloned(), AnchorOrigin::ChainFile);
     let refusals = peer_refusals(

@@ -1,8 +1,8 @@
 //! Certificates for tests that need TLS but aren't about the certificates themselves.
 //!
-//! All keys are Ed25519 keys derived from names. Their signatures are deterministic, which keeps
-//! simulated runs reproducible. The certificates are valid from 1975 to 4096, covering both real
-//! and virtual time.
+//! Generated keys are Ed25519 keys derived from names. Their signatures are deterministic, which
+//! keeps simulated runs reproducible. The certificates are valid from 1975 to 4096, covering both
+//! real and virtual time.
 
 use std::sync::atomic::{AtomicU32, Ordering};
 
@@ -80,8 +80,12 @@ impl TestCa {
 
     /// Issues a certificate for the key derived from `key_seed`.
     pub fn issue_for_key(&self, params: &CertificateParams, key_seed: &[u8]) -> TestCertificate {
-        let key = key(key_seed);
-        let leaf = params.signed_by(&key, &self.issuer).unwrap().pem();
+        self.sign(params, &key(key_seed))
+    }
+
+    /// Issues a certificate for an existing key of any type.
+    pub fn sign(&self, params: &CertificateParams, key: &KeyPair) -> TestCertificate {
+        let leaf = params.signed_by(key, &self.issuer).unwrap().pem();
         TestCertificate {
             chain: leaf.clone() + &self.pem(),
             leaf,

@@ -34,13 +34,11 @@ impl CandidateChain {
         let chain: Vec<ParsedCertificate> = input.certificates()?;
         let leaf = chain.first().expect("a loaded chain is never empty");
         let truststore = current.with_chain_file(chain.clone());
-        check_end_entity(leaf, PeerRole::Server, now)
+        let path = check_end_entity(leaf, PeerRole::Server, now)
             .and_then(|()| check_supported(&truststore, leaf, now))
+            .and_then(|()| presented_chain(&chain))
             .map_err(|cause| input.error(CertLoadErrorKind::Unusable(cause)))?;
-        Ok(Self {
-            path: presented_chain(&chain),
-            truststore,
-        })
+        Ok(Self { path, truststore })
     }
 
     /// Returns the chain that the node would present. See [`crate::TlsContext::chain`].

@@ -13,12 +13,18 @@ use crate::load::error::{CertLoadError, CertLoadErrorKind};
 use crate::load::input::LoadedPem;
 use crate::load::key;
 use crate::load::secret::Secret;
+use crate::verify::error::VerifyError;
 use crate::verify::path::check_end_entity;
 use crate::verify::truststore::is_self_signed;
 use crate::x509::certificate::ParsedCertificate;
 use crate::x509::peer_role::PeerRole;
 use crate::x509::signature::{self, belongs_to};
 use phalanx_common::Timestamp;
+
+/// The maximum combined DER size of the certificates that a node presents, in bytes.
+///
+/// Peers limit how much they read before authenticating a node, so a larger chain could lock it out.
+pub const CHAIN_BYTES_MAX: usize = 30 * 1024;
 
 /// The certificate and key that a node authenticates with.
 #[derive(Clone)]
@@ -44,9 +50,9 @@ impl NodeCredentials {
     ) -> Result<(Self, Vec<ParsedCertificate>), CertLoadError> {
         let (certificates, key) = read_pair(chain, key, passphrase)?;
         let leaf = certificates[0].clone();
-        check_end_entity(&leaf, PeerRole::Server, now)
+        let path = check_end_entity(&leaf, PeerRole::Server, now)
+            .and_then(|()| presented_chain(&certificates))
             .map_err(|cause| chain.error(CertLoadErrorKind::Unusable(cause)))?;
-        let path = presented_chain(&certificates);
         let credentials = Self {
             leaf,
             certified: Arc::new(CertifiedKey::new(path.clone(), key)),
@@ -125,12 +131,31 @@ pub(crate) fn read_pair(
     }))
 }
 
-/// Selects the certificates that a node presents: the first in the chain file, and every CA above
-/// it. Self-signed CAs are omitted, since any node that trusts them already has them.
+/// Returns the certificates that a node with this chain file presents.
+///
+/// # Errors
+///
+/// Fails if they exceed [`CHAIN_BYTES_MAX`].
+pub(crate) fn presented_chain(
+    chain: &[ParsedCertificate],
+) -> Result<Vec<CertificateDer<'static>>, VerifyError> {
+    let path = leaf_and_intermediates(chain);
+    let len = path.iter().map(|der| der.len()).sum();
+    if len > CHAIN_BYTES_MAX {
+        return Err(VerifyError::ChainTooLarge {
+            len,
+            max: CHAIN_BYTES_MAX,
+        });
+    }
+    Ok(path)
+}
+
+/// Selects the first certificate in the chain file, and every CA above it. Self-signed CAs are
+/// omitted, since any node that trusts them already has them.
 ///
 /// A CA can appear more than once. While an organisation is replacing its root, an intermediate may
 /// be signed by both the old and the new root, and some nodes will know only one of them.
-pub(crate) fn presented_chain(chain: &[ParsedCertificate]) -> Vec<CertificateDer<'static>> {
+pub(crate) fn leaf_and_intermediates(chain: &[ParsedCertificate]) -> Vec<CertificateDer<'static>> {
     let mut path = vec![&chain[0]];
     let mut next = 0;
     while let Some(child) = path.get(next).copied() {

@@ -6,7 +6,7 @@
 use std::path::PathBuf;
 
 use super::lint::own_path;
-use super::node_credentials::{NodeCredentials, presented_chain};
+use super::node_credentials::{NodeCredentials, leaf_and_intermediates};
 use super::warning::TlsWarning;
 use crate::load::error::{CertLoadError, CertLoadErrorKind, CertSource};
 use crate::load::input::LoadedPem;
@@ -143,7 +143,7 @@ fn vouch_for_own(
     listed: &[ParsedCertificate],
     now: Timestamp,
 ) -> bool {
-    let own_chain = presented_chain(listed);
+    let own_chain = leaf_and_intermediates(listed);
     let mut own = listed.iter().filter(|it| own_chain.contains(it.der()));
     own.any(|own| {
         let mut valid = roots.iter().filter(|root| root.validity().contains(now));

@@ -2,6 +2,7 @@
 
 mod cert_reload;
 mod cert_rotation;
+mod chain_size;
 mod damaged_files;
 mod handshake_refusal;
 mod mode_mismatch;
