@@ -18,22 +18,18 @@ const FILE_LEN_MAX: usize = 4 * TOKEN_LEN_MAX;
 const STRONG_LEN: usize = 16;
 /// Tokens with fewer distinct characters than this are considered weak.
 const STRONG_CHARACTERS: usize = 8;
-/// A token with this many random characters is strong, whichever words it also contains.
-const RANDOM_LEN: usize = 24;
-/// Common and placeholder words, which make a token weak unless it also has a random part.
-const WEAK_WORDS: [&str; 12] = [
-    "0123456",
-    "123456",
-    "changeme",
-    "change-me",
+/// A token containing any of these is probably a placeholder, and is considered weak.
+const WEAK_WORDS: [&str; 10] = [
+    "12345678",
+    "change",
     "default",
     "example",
     "password",
-    "phalanx",
+    "placeholder",
+    "replace",
     "sample",
     "secret",
     "token",
-    "zeebe",
 ];
 
 /// Where a join token or management token comes from.
@@ -219,45 +215,15 @@ fn read(file: &PathBuf) -> Result<Zeroizing<String>, TokenLoadError> {
 fn weakness(token: &[u8]) -> Option<&'static str> {
     let token = std::str::from_utf8(token).expect("tokens are read from UTF-8 text");
     let lower = Zeroizing::new(token.to_lowercase());
-    if WEAK_WORDS.iter().any(|word| lower.contains(word)) && !has_random_part(token) {
+    if WEAK_WORDS.iter().any(|word| lower.contains(word)) {
         Some("it contains a common placeholder word")
     } else if token.len() < STRONG_LEN {
         Some("it is shorter than 16 characters")
-    } else if !is_varied(token.chars()) {
+    } else if BTreeSet::from_iter(token.chars()).len() < STRONG_CHARACTERS {
         Some("it has fewer than 8 distinct characters")
     } else {
         None
     }
-}
-
-/// Returns whether enough of a token remains once its words, such as a label, are removed.
-fn has_random_part(token: &str) -> bool {
-    let parts = token.split(['-', '_', '.', '/']).filter(|it| !is_words(it));
-    let mut rest = Zeroizing::new(Vec::from_iter(parts).join("_"));
-    rest.make_ascii_lowercase();
-    for word in WEAK_WORDS {
-        rest = Zeroizing::new(rest.replace(word, "_"));
-    }
-    // Use a set, since repeating a part adds no randomness.
-    let parts: BTreeSet<_> = rest.split('_').collect();
-    let random = parts.iter().flat_map(|it| it.chars());
-    random.clone().count() >= RANDOM_LEN && is_varied(random)
-}
-
-/// Returns whether `text` looks like a word, or like several in camel case.
-fn is_words(text: &str) -> bool {
-    let capitals = text.matches(char::is_uppercase).count();
-    let is_wordlike = if capitals == 0 || capitals == text.len() {
-        text.len() < RANDOM_LEN
-    } else {
-        // About half of all random letters are capitals.
-        3 * capitals < text.len()
-    };
-    is_wordlike && text.chars().all(char::is_alphabetic)
-}
-
-fn is_varied(characters: impl Iterator<Item = char>) -> bool {
-    BTreeSet::from_iter(characters).len() >= STRONG_CHARACTERS
 }
 
 #[cfg(test)]
@@ -273,21 +239,32 @@ mod tests {
             ("MySecretWhichIsLong", true),
             ("abababababababababab", true),
             ("correct-horse-battery-staple", false),
-            ("zeebe_9f3c7be1d04a58e26b7fa0c3d81e5b44", false),
+            ("zeebe-kf2apQQWuAatBrMTnE4v", false),
             ("9f3c7be1d04a5123456fa0c3d81e5b4451c07ae9", false),
-            ("phalanx-token-3f0c9b1e-cafe-4d27-9a41-7be05c86d2f3", false),
-            ("zeebe_kf2apQQWuAatBrMTnE-vTZMHtKrp-yXlircf_twcCwQ", false),
-            ("zeebe_taahlwahmzbqwuwfnwgqshdutrofntcz", false),
+            ("phalanx-3f0c9b1e-cafe-4d27-9a41-7be05c86d2f3", false),
+            ("phalanx-token-3f0c9b1e-cafe-4d27-9a41-7be05c86d2f3", true),
+            ("abcdefghabcdefgh", false),
+            ("abcdefghabcdefg", true),
+            ("abcdefgabcdefgab", true),
             ("REPLACE_ME_WITH_YOUR_SECRET_TOKEN_VALUE", true),
-            ("PutYour32CharacterSecretHere", true),
-            ("PleaseReplaceThisWithARandomSecret", true),
+            ("Replace32ByteSecretBeforeDeploying", true),
+            ("thisisaverylongsecretkeyfortesting", true),
             ("/run/credentials/phalanx-broker.service/join-token", true),
-            ("put-a-random-secret-of-at-least-32-characters-here", true),
-            ("phalanx_token_xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", true),
             (&"0123456789abcdef".repeat(4), true),
         ] {
             assert_eq!(weakness(token.as_bytes()).is_some(), is_weak, "{token}");
         }
+    }
+
+    #[test]
+    fn docs_list_each_weak_word() {
+        let page = phalanx_test_support::read_file("docs/howto/restrict-access.md");
+        let (_, rest) = page.split_once("A token is *weak*").unwrap();
+        let (rule, _) = rest.split_once('.').unwrap();
+        assert_eq!(
+            Vec::from_iter(rule.split('`').skip(1).step_by(2)),
+            WEAK_WORDS
+        );
     }
 
     #[test]
