@@ -1,7 +1,10 @@
 //! Command-line flags for choosing a configuration file and overriding settings.
 
+use std::ffi::OsStr;
 use std::path::PathBuf;
 
+use clap::builder::TypedValueParser;
+use clap::error::ErrorKind;
 use phalanx_config::schema::{SettingSpec, table};
 use phalanx_config::{ConfigError, FlagValue, LoadedConfig};
 use phalanx_gossip::member::Role;
@@ -86,6 +89,31 @@ impl SettingArgs {
                 })
             })
             .collect()
+    }
+}
+
+/// Parses an address that may contain a token. Unlike clap's own errors, this parser's don't repeat
+/// the value.
+#[derive(Clone)]
+pub(crate) struct RedactingParser<T> {
+    /// How errors refer to the option.
+    pub(crate) name: &'static str,
+    pub(crate) parse: fn(&str) -> Result<T, String>,
+}
+
+impl<T: Clone + Send + Sync + 'static> TypedValueParser for RedactingParser<T> {
+    type Value = T;
+
+    fn parse_ref(
+        &self,
+        command: &clap::Command,
+        _: Option<&clap::Arg>,
+        value: &OsStr,
+    ) -> Result<T, clap::Error> {
+        (self.parse)(&value.to_string_lossy()).map_err(|cause| {
+            let text = format!("invalid value for {}: {cause}\n", self.name);
+            clap::Error::raw(ErrorKind::ValueValidation, text).with_cmd(command)
+        })
     }
 }
 

@@ -1,35 +1,10 @@
 //! Parses management port URLs and encodes path segments.
 
-use std::ffi::OsStr;
-
-use clap::builder::TypedValueParser;
-use clap::error::ErrorKind;
 use hyper::Uri;
 use hyper::http::uri::Scheme;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 
 use crate::settings::with_default_host;
-
-/// Parses `--admin`. Unlike clap's own errors, this parser's don't repeat the value, which may
-/// contain a token.
-#[derive(Clone)]
-pub(super) struct AdminUrlParser;
-
-impl TypedValueParser for AdminUrlParser {
-    type Value = Uri;
-
-    fn parse_ref(
-        &self,
-        command: &clap::Command,
-        _: Option<&clap::Arg>,
-        value: &OsStr,
-    ) -> Result<Uri, clap::Error> {
-        parse_admin_url(&value.to_string_lossy()).map_err(|cause| {
-            let text = format!("invalid value for --admin or PHALANX_ADMIN: {cause}\n");
-            clap::Error::raw(ErrorKind::ValueValidation, text).with_cmd(command)
-        })
-    }
-}
 
 /// Parses `http://host:port`, `https://host:port`, `host:port` or `:port`. The scheme defaults to
 /// HTTP and the host to this machine.

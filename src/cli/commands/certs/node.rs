@@ -7,7 +7,7 @@ use clap::ValueEnum;
 use serde_json::{Value, json};
 
 use super::{DAY, absolute};
-use crate::settings::with_default_host;
+use crate::settings::{RedactingParser, with_default_host};
 use crate::term::error::ErrorReport;
 use crate::term::exit::{CommandError, CommandResult};
 use crate::term::output::print;
@@ -53,11 +53,16 @@ pub(super) struct NodeCertArgs {
     #[arg(long, value_name = "FORM", default_value = "yaml")]
     settings: SettingsFormat,
     /// Contact point (repeatable).
-    #[arg(long, value_name = "HOST:PORT", value_parser = |text: &str| with_default_host(text).parse::<ContactPoint>())]
+    #[arg(long, value_name = "HOST:PORT", value_parser = RedactingParser { name: "--contact", parse: parse_contact })]
     contact: Vec<ContactPoint>,
     /// Where the files will be installed on the nodes (default: their current location).
     #[arg(long, value_name = "DIRECTORY")]
     installed_in: Option<PathBuf>,
+}
+
+fn parse_contact(text: &str) -> Result<ContactPoint, String> {
+    let contact = with_default_host(text).parse::<ContactPoint>();
+    contact.map_err(|error| error.to_string())
 }
 
 /// Options for the certificate's names and key.

@@ -84,6 +84,22 @@ fn token_in_admin_address_is_never_printed() {
 }
 
 #[test]
+fn token_in_contact_flag_is_never_printed() {
+    for wrong in [
+        "hush@localhost:1",
+        "tls://hush@localhost:1",
+        "localhost:1@hush",
+        "localhost:1?token=hush",
+    ] {
+        let args = ["certs", "node", "out", "--ca", "ca.pem", "--id", "0"];
+        let (code, out, err) = run(phalanx(&[]).args(args).args(["--contact", wrong]));
+        assert!(!(out + &err).contains("hush"), "secret leaked: {err}");
+        assert_eq!(code, Some(2), "{err}");
+        assert!(err.contains("invalid value for --contact: "), "{err}");
+    }
+}
+
+#[test]
 fn likely_guesses_get_a_hint() {
     for (line, hint) in [
         ("start", "`phalanx broker`"),
