@@ -104,8 +104,8 @@ function drawRefusals({ refusals }) {
   draw("refusals", newest, () => [
     ...newest.map(({ code, meaning, remedy, count, last_peer, last_at, last_correlation }) => el("article", { "data-code": code },
       el("span", { class: "count" }, plural(count, "time")),
-      el("h3", {}, `${capital(meaning)}.`),
-      el("p", {}, `${capital(remedy)}.`),
+      el("h3", {}, ...sentence(meaning)),
+      el("p", {}, ...sentence(remedy)),
       el("p", {}, el("small", {}, `${code}, most recently with `, el("span", { class: "address" }, last_peer), ", ", age(last_at), last_correlation ? `. Search both nodes' logs for ${last_correlation}` : "")))),
     ...(newest.length ? [] : [el("p", { class: "none" }, "No refusals since this node started.")]),
   ]);

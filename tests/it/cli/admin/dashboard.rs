@@ -83,6 +83,21 @@ fn browser_dashboard_shows_joins_refusals_and_deaths() {
 
 #[ignore = "slow; run by `.ci/run book`"]
 #[test]
+fn browser_dashboard_formats_commands_in_refusals() {
+    let Some(page) = BrowserPage::open() else {
+        return;
+    };
+    let (fixture, other) = (BrokerFixture::new(2), BrokerFixture::new(1));
+    let _broker = fixture.start_with(0, &fixture.certificates()[0], &[]);
+    let _stranger = fixture.start_with(1, &other.certificates()[0], &[0]);
+    visit(&page, &fixture);
+    page.wait_for("#refusals article code", "phalanx certs");
+    let text = page.run("return document.getElementById('refusals').textContent");
+    assert!(!text.to_string().contains('`'), "{text}");
+}
+
+#[ignore = "slow; run by `.ci/run book`"]
+#[test]
 fn browser_dashboard_shows_past_events_immediately() {
     let Some(page) = BrowserPage::open() else {
         return;
