@@ -146,6 +146,8 @@ pub(super) struct Readiness {
     /// The members that the node considered alive or suspect.
     pub(super) known: BTreeSet<NodeId>,
     pub(super) view: BTreeSet<LifeId>,
+    /// The members that switched certificates during the join.
+    pub(super) renewed: BTreeSet<NodeId>,
 }
 
 /// A call to `Node::leave`.

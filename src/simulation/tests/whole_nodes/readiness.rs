@@ -10,7 +10,13 @@ impl Run<'_> {
     /// The public API doesn't say which contact point a node joined through, so a member only
     /// counts if every node that the joiner knows saw it.
     pub(super) fn check_readiness(&self, joiner: &Life, verdicts: &mut Verdicts) {
-        let Some(Readiness { at, known, view }) = &joiner.readiness else {
+        let Some(Readiness {
+            at,
+            known,
+            view,
+            renewed,
+        }) = &joiner.readiness
+        else {
             return;
         };
         let join = joiner.started_at..=*at;
@@ -31,7 +37,10 @@ impl Run<'_> {
         if is_disturbed || contacts.is_empty() {
             return;
         }
-        for member in others().filter(|member| member.runs(&join)) {
+        // The contact point may have sent a renewed member's old record, and then discarded the
+        // identity needed to verify it.
+        let is_covered = |it: &&Life| it.runs(&join) && !renewed.contains(&it.id.member);
+        for member in others().filter(is_covered) {
             if contacts.iter().all(|it| sees_throughout(it, member, &join)) {
                 let violation = (!view.contains(&member.id))
                     .then(|| format!("{joiner} is ready at {at:?}, but doesn't see {member}"));

@@ -3,6 +3,7 @@
 //! Each regression spells out its cluster and shrunk faults in full, so that changes to the
 //! generator don't alter what it tests.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::addresses::AddressFaults;
@@ -73,6 +74,13 @@ fn base() -> Setup {
 
 const fn micros(start: u64, end: u64) -> Window {
     Duration::from_micros(start)..=Duration::from_micros(end)
+}
+
+/// Returns how long a rollout step takes to reach each of twelve hosts.
+fn delays(micros: [u64; 12]) -> BTreeMap<NodeId, Duration> {
+    NodeId::first(12)
+        .zip(micros.map(Duration::from_micros))
+        .collect()
 }
 
 fn regressions() -> Vec<Regression> {
@@ -885,6 +893,62 @@ fn regressions() -> Vec<Regression> {
             },
             faults: "[{at: 5s 666ms, for: 16s 812ms, oneway: {to: n1}}]",
         },
+        // n5 switched certificates while n7 was joining. The contact point sent n5's old record and
+        // then discarded the identity needed to verify it, so n7 became ready without n5.
+        Regression {
+            seed: 82_212,
+            setup: Setup {
+                transport: Quic,
+                members: 12,
+                voters: 6,
+                security: OwnCertificates,
+                has_identity_rule: false,
+                has_names: true,
+                is_wan: true,
+                workload: vec![
+                    ContactPoints,
+                    DrainAndLeave,
+                    FastMetadata,
+                    Leave,
+                    Metadata,
+                    OneWayMessage,
+                    Renewal,
+                    Request,
+                    SlowRequests,
+                    Stream,
+                ],
+                with_initial_metadata: [0, 2, 6, 7].map(NodeId).into(),
+                rollout: Some(Rollout {
+                    starts_at: Duration::from_micros(8_990_541),
+                    steps: vec![
+                        (
+                            Stage::TrustsBoth,
+                            delays([
+                                974_315, 4_539_577, 876_624, 2_793_838, 128_350, 1_267_868,
+                                3_467_923, 3_045_178, 0, 3_216_417, 2_802_128, 3_348_827,
+                            ]),
+                        ),
+                        (
+                            Stage::Reissued,
+                            delays([
+                                2_492_769, 3_478_629, 2_244_040, 2_096_003, 318_228, 3_298_837,
+                                2_403_385, 928_548, 0, 1_411_602, 4_756_442, 4_699_393,
+                            ]),
+                        ),
+                        (
+                            Stage::NewOnly,
+                            delays([
+                                3_666_374, 219_096, 1_597_545, 3_182_241, 4_395_130, 35_526,
+                                858_119, 21_137, 0, 1_431_551, 2_974_314, 3_995_250,
+                            ]),
+                        ),
+                    ],
+                }),
+                has_two_releases: true,
+                ..base()
+            },
+            faults: "[{at: 5s 922ms, for: 19s 888ms, isolate: n2}]",
+        },
     ]
 }
 
@@ -985,11 +1049,6 @@ fn isolated_canary_loses_its_majority() {
 #[ignore = "takes seconds without --release"]
 fn reload_during_certificate_switch_keeps_member_trusted() {
     for_each_seed([30_155], async |network| {
-        let delays = |micros: [u64; 12]| {
-            NodeId::first(12)
-                .zip(micros.map(Duration::from_micros))
-                .collect()
-        };
         let steps = vec![
             (
                 Stage::TrustsBoth,
