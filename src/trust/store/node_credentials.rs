@@ -135,17 +135,19 @@ pub(crate) fn read_pair(
 ///
 /// # Errors
 ///
-/// Fails if they exceed [`CHAIN_BYTES_MAX`].
+/// Fails if they don't fit in a handshake.
 pub(crate) fn presented_chain(
     chain: &[ParsedCertificate],
 ) -> Result<Vec<CertificateDer<'static>>, VerifyError> {
     let path = leaf_and_intermediates(chain);
     let len = path.iter().map(|der| der.len()).sum();
-    if len > CHAIN_BYTES_MAX {
-        return Err(VerifyError::ChainTooLarge {
-            len,
-            max: CHAIN_BYTES_MAX,
-        });
+    // The handshake also carries a signature, which for RSA is as long as the key.
+    let max = match signature::rsa_bits(chain[0].spki()) {
+        Some(bits) if bits > 4096 => CHAIN_BYTES_MAX - 1024,
+        _ => CHAIN_BYTES_MAX,
+    };
+    if len > max {
+        return Err(VerifyError::ChainTooLarge { len, max });
     }
     Ok(path)
 }

@@ -179,7 +179,7 @@ pub(crate) fn key_name(spki: &SubjectPublicKeyInfoDer<'_>) -> String {
 }
 
 /// Returns an RSA key's modulus size in bits, or `None` for other key types.
-fn rsa_bits(spki: &SubjectPublicKeyInfoDer<'_>) -> Option<usize> {
+pub(crate) fn rsa_bits(spki: &SubjectPublicKeyInfoDer<'_>) -> Option<usize> {
     let (_, spki) = SubjectPublicKeyInfo::from_der(spki.as_ref()).ok()?;
     match spki.parsed().ok()? {
         PublicKey::RSA(key) => Some(key.key_size()),

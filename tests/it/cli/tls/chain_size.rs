@@ -15,18 +15,21 @@ use crate::cli::fixture::{
 use crate::support::{NodeFixture, node_tests};
 use crate::tls::openssl_recipes::NodeCertFiles;
 
+const RSA_4096: &str = "tests/certs/corpus/keys/rsa4096.key";
+const RSA_8192: &str = "tests/certs/rsa8192.key";
+/// Each limit, with the key whose signature leaves the least room for it.
+const LIMITS: [(&str, usize); 2] = [(RSA_4096, CHAIN_BYTES_MAX), (RSA_8192, 29 * 1024)];
 /// The longest name that DNS allows.
 const HOST_LEN_MAX: usize = 253;
 
-node_tests!(Simulated, [tls]: chain_at_limit_can_join);
+node_tests!(Simulated, [tls, quic]: chain_at_limit_can_join);
 
 /// Issues a certificate that takes `len` bytes together with its intermediate CA. The chain file
 /// also lists the root and an unrelated CA, which must not count.
-fn issue(len: usize) -> TestCertificate {
+fn issue(key_file: &str, len: usize) -> TestCertificate {
     let root = TestCa::new("root");
     let issuer = root.intermediate("issuer");
-    // A long signature leaves less room in the handshake.
-    let key = KeyPair::from_pem(&read_file("tests/certs/corpus/keys/rsa4096.key")).unwrap();
+    let key = KeyPair::from_pem(&read_file(key_file)).unwrap();
     let padded = |padding| {
         let mut params = CertificateParams::default();
         let extension = CustomExtension::from_oid_content(&[2, 999], vec![0; padding]);
@@ -45,29 +48,40 @@ fn issue(len: usize) -> TestCertificate {
 }
 
 async fn chain_at_limit_can_join(fixture: NodeFixture) {
-    let TestCertificate { chain, key, .. } = issue(CHAIN_BYTES_MAX);
     let longest = "x".repeat(CLUSTER_NAME_LEN_MAX);
-    let builder = |letter: &str| {
-        fixture
-            .builder(&letter.repeat(MEMBER_ID_LEN_MAX))
-            .cluster_name(&longest)
-            .configure(|config| config.advertised_host = Some(letter.repeat(HOST_LEN_MAX)))
-            .configure(|config| config.cluster_id = Some(longest.clone()))
-            .configure(|config| config.tls.client_auth = ClientAuth::Required)
-            .credentials(Credentials::pem(&chain, &key))
-    };
-    let first = builder("a").start().await.unwrap();
-    let join = |letter| builder(letter).contact_point(first.addr()).start();
-    // The joiners also have to fetch each other's chains.
-    let (second, third) = (join("b").await.unwrap(), join("c").await.unwrap());
-    wait_converged(&[&first, &second, &third]).await;
+    for (key_file, limit) in LIMITS {
+        let builder = |letter: &str, len| {
+            let TestCertificate { chain, key, .. } = issue(key_file, len);
+            fixture
+                .builder(&letter.repeat(MEMBER_ID_LEN_MAX))
+                .cluster_name(&longest)
+                .configure(|config| config.advertised_host = Some(letter.repeat(HOST_LEN_MAX)))
+                .configure(|config| config.cluster_id = Some(longest.clone()))
+                .configure(|config| config.tls.client_auth = ClientAuth::Required)
+                .credentials(Credentials::pem(&chain, &key))
+        };
+        let error = builder("a", limit + 1).start().await.unwrap_err();
+        assert!(
+            format!("{error:?}").contains("fit in a handshake"),
+            "{error:?}"
+        );
+
+        let first = builder("a", limit).start().await.unwrap();
+        let join = |letter| builder(letter, limit).contact_point(first.addr()).start();
+        // The joiners also have to fetch each other's chains.
+        let (second, third) = (join("b").await.unwrap(), join("c").await.unwrap());
+        wait_converged(&[&first, &second, &third]).await;
+        for node in [first, second, third] {
+            node.abort().await;
+        }
+    }
 }
 
 #[test]
 fn oversized_chain_is_rejected_before_use() {
     let fixture = BrokerFixture::new(2);
     let install = |name: &str, len| {
-        let (certificate, file) = (issue(len), fixture.directory().join(name));
+        let (certificate, file) = (issue(RSA_4096, len), fixture.directory().join(name));
         fs::write(&file, certificate.chain + &certificate.key).unwrap();
         BrokerSecurity::Tls(NodeCertFiles {
             chain: file.clone(),
@@ -78,7 +92,10 @@ fn oversized_chain_is_rejected_before_use() {
     let assert_rejected = |(code, out, err): (Option<i32>, String, String), expected| {
         let text = out + &err;
         assert_eq!(code, Some(expected), "{text}");
-        assert!(text.contains("30721 bytes"), "{text}");
+        assert!(
+            text.contains(&format!("{} bytes", CHAIN_BYTES_MAX + 1)),
+            "{text}"
+        );
         assert!(text.contains("fewer names"), "{text}");
     };
     let security = ["0.pem", "1.pem"].map(|name| install(name, CHAIN_BYTES_MAX));
