@@ -24,6 +24,7 @@ use phalanx_common::Timestamp;
 /// The maximum combined DER size of the certificates that a node presents, in bytes.
 ///
 /// Peers limit how much they read before authenticating a node, so a larger chain could lock it out.
+/// RSA keys over 4096 bits get 1 KiB less.
 pub const CHAIN_BYTES_MAX: usize = 30 * 1024;
 
 /// The certificate and key that a node authenticates with.
