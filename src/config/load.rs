@@ -98,7 +98,8 @@ pub fn load_with_flags(
 ///
 /// # Errors
 ///
-/// Fails like [`load`], except that TLS may be enabled without a chain and key.
+/// Fails like [`load`], except that TLS may be enabled without a chain and key, and its rules may
+/// be set without `security.enabled`.
 pub fn load_embedded(
     section: Role,
     file: Option<&Path>,

@@ -1,6 +1,6 @@
 //! Tests the accepted ways to write names and values, and the mangled forms that templates produce.
 
-use super::{load_values, load_yaml, other_value};
+use super::{TLS_OFF, load_values, load_yaml, other_value};
 use crate::schema::{self, table};
 use phalanx_gossip::member::Role;
 
@@ -174,8 +174,12 @@ fn list_elements_may_need_brackets() {
         (&*table::METADATA, "a=[1],b='2'"),
     ] {
         let variable = &row.key(Role::Broker).variable;
-        let (set, _) = load_values(Role::Broker, "", &[(variable, value)]).unwrap();
-        assert_eq!(set.len(), 2, "{value}");
+        let (set, _) = load_values(Role::Broker, TLS_OFF, &[(variable, value)]).unwrap();
+        assert_eq!(
+            set.len(),
+            3,
+            "expected the switch and two elements: {set:?}"
+        );
     }
 }
 
