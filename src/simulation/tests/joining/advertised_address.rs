@@ -172,6 +172,18 @@ fn cluster_survives_stale_and_missing_dns_answers() {
 }
 
 #[test]
+fn node_starts_while_its_name_is_ipv6_only() {
+    for_each_site(async |site| {
+        site.add_public_network();
+        site.set_dns("n2", "fd00::2");
+        let nodes = site.start_pair(Naming::Named, &PRIVATE[..1]).await?;
+        wait_until_whole(&nodes, PRIVATE).await?;
+        site.set_dns("n2", PUBLIC[1]);
+        wait_until_whole(&nodes, [PRIVATE[0], PUBLIC[1]]).await
+    });
+}
+
+#[test]
 fn cluster_forms_if_only_ready_nodes_have_names() {
     for_each_site(async |site| {
         for name in NAMES {
