@@ -13,6 +13,9 @@ use crate::wire::update::RECORD_LEN_MAX;
 /// This leaves room for two maximum-length member ids, a message and one signed record.
 pub const DATAGRAM_LEN_MIN: usize = 576;
 
+/// The maximum probe interval and timeout, which keeps their multiples from overflowing.
+const PROBE_DURATION_MAX: Duration = Duration::from_secs(86_400);
+
 /// Tuning parameters for failure detection and gossip.
 ///
 /// Start from a preset such as [`SwimConfig::lan`], which uses Zeebe's defaults, and change the
@@ -57,11 +60,12 @@ pub struct SwimConfig {
     /// Whether to notify a member immediately, in an extra datagram, when this node starts to
     /// suspect it.
     pub notify_suspect: bool,
-    /// Interval between probes, which SWIM calls the protocol period.
+    /// Interval between probes, which SWIM calls the protocol period. Must be at most one day.
     ///
     /// This is multiplied by the local health score plus one.
     pub probe_interval: Duration,
-    /// How long to wait for a direct ack before probing indirectly and over TCP.
+    /// How long to wait for a direct ack before probing indirectly and over TCP. Must be at most
+    /// one day.
     ///
     /// This is multiplied by the local health score plus one. A probe doesn't fail when this
     /// timeout expires: acks are accepted until the end of the probe interval, so links with longer
@@ -104,6 +108,14 @@ pub enum SwimConfigError {
         floor: Duration,
         /// The configured `failure_timeout`.
         ceiling: Duration,
+    },
+    /// The probe interval or timeout is longer than a day.
+    #[error("{what} must be at most one day, got {duration:?}")]
+    TooLong {
+        /// The name of the offending field.
+        what: &'static str,
+        /// The configured duration.
+        duration: Duration,
     },
     /// `suspicion_confirmations` is too high.
     #[error("suspicion_confirmations must be at most {CONFIRMATIONS_MAX}, got {count}")]
@@ -193,6 +205,14 @@ impl SwimConfig {
         ] {
             if duration.is_zero() {
                 return Err(SwimConfigError::Zero { what });
+            }
+        }
+        for (what, duration) in [
+            ("probe_interval", self.probe_interval),
+            ("probe_timeout", self.probe_timeout),
+        ] {
+            if duration > PROBE_DURATION_MAX {
+                return Err(SwimConfigError::TooLong { what, duration });
             }
         }
         if let Some(floor) = self.suspicion_floor

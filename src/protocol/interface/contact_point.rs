@@ -58,7 +58,7 @@ pub enum ContactPointError {
     )]
     Separator,
     /// The input contains more than one colon.
-    #[error("too many colons; expected host:port, with commas between contact points")]
+    #[error("too many colons; each contact point must be a single host:port")]
     Colons,
     /// The input is a URL rather than `host:port`.
     #[error("expected host:port without the {scheme}:// prefix")]
