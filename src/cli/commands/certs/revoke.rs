@@ -43,10 +43,18 @@ fn revoke(args: &RevokeArgs) -> Result<String, CommandError> {
     let until = UtcDateTime(first.not_after);
     let entry = format!("{key}  {subject}, valid until {until}");
     if let Some(to) = &args.to {
+        let is_new = !to.exists();
         // The file might not end with a newline.
         let open = OpenOptions::new().create(true).append(true).open(to);
         let written = open.and_then(|mut file| write!(file, "\n{entry}\n"));
         written.map_err(|error| CommandError::usage(format!("{}: {error}", to.display())))?;
+        if is_new {
+            eprintln!(
+                "warning: created {}, so no running node is using it yet. Check that this is the \
+                 nodes' revokedCertificatesPath",
+                to.display()
+            );
+        }
     }
     Ok(entry)
 }

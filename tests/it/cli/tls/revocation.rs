@@ -8,7 +8,7 @@ use phalanx_trust::DevCertificates;
 
 use crate::cli::fixture::{
     BrokerFixture, BrokerProcess, BrokerSecurity, TIMEOUT, alive, all_but, phalanx, replace_files,
-    request, wait_for_view,
+    request, run, wait_for_view,
 };
 use crate::support::{now, wait_until};
 use crate::tls::openssl_recipes::NodeCertFiles;
@@ -131,4 +131,22 @@ fn revoked_certificate_stays_refused_after_restart() {
     let (code, log) = exit_code(&mut brokers[1]);
     assert_eq!(code, Some(3));
     assert!(log.contains("REVOKEDCERTIFICATESPATH"), "{log}");
+}
+
+#[test]
+fn certs_revoke_warns_only_when_it_creates_the_file() {
+    let directory = tempfile::tempdir().unwrap();
+    let ca = DevCertificates::new(now()).unwrap();
+    let leaked = ca.write_node(directory.path(), "leaked").unwrap();
+    let mut command = phalanx(&[]);
+    command.args(["certs", "revoke", "--to", "revoked.txt"]);
+    command
+        .arg(leaked.certificate_chain)
+        .current_dir(&directory);
+    for is_new in [true, false] {
+        let (code, _, errors) = run(&mut command);
+        assert_eq!(code, Some(0), "{errors}");
+        let has_warned = errors.contains("warning: created revoked.txt");
+        assert_eq!(has_warned, is_new, "{errors}");
+    }
 }
