@@ -17,13 +17,17 @@ use rand::{RngExt, SeedableRng};
 use rand_pcg::Pcg64;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use cache::Cache;
 
 const KEYS: usize = 200;
 const ROUNDS: usize = 10;
 const WRITERS: usize = 2;
+/// The default message size limit.
+const MESSAGE_LEN_MAX: usize = 4 << 20;
+/// Turns an endless retry loop into a failure.
+const TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The members currently available to clients.
 struct CacheCluster {
@@ -121,6 +125,64 @@ fn cache_keeps_writes_during_membership_churn() {
             }
         }
         assert_eq!(count, KEYS);
+        Ok(())
+    });
+}
+
+#[test]
+fn cache_hands_over_more_than_one_message() {
+    simulation::for_each_seed(seeds(1..=2), async |network| {
+        let first = Cache::join(network.node("1").start().await?).await?;
+        // JSON escapes each of these bytes as six, so ten values overflow a message.
+        let value = "\u{1}".repeat(MESSAGE_LEN_MAX / 60);
+        let keys: Vec<_> = (0..30).map(|key| key.to_string()).collect();
+        for key in &keys {
+            first.access(key, Some(&value)).await?;
+        }
+
+        let node = network.node("2").start().await?;
+        let second = timeout(TIMEOUT, Cache::join(node.clone())).await??;
+        let live = node.live();
+        let has_moved = |key: &&String| live.owner(key).unwrap().id() == node.id();
+        let moved = keys.iter().filter(has_moved).count();
+        assert!((10..=20).contains(&moved), "both shares should overflow");
+        timeout(TIMEOUT, first.leave()).await?;
+
+        for key in &keys {
+            assert!(second.access(key, None).await? == value, "{key} was lost");
+        }
+        Ok(())
+    });
+}
+
+#[test]
+fn cache_rejects_oversized_value() {
+    simulation::for_each_seed(seeds(1..=2), async |network| {
+        let cache = Cache::join(network.node("1").start().await?).await?;
+        let value = "x".repeat(MESSAGE_LEN_MAX);
+        let result = timeout(TIMEOUT, cache.access("key", Some(&value))).await?;
+        let error = result.unwrap_err().to_string();
+        assert!(error.contains("message must be at most"), "{error}");
+        Ok(())
+    });
+}
+
+#[test]
+fn cache_hands_over_whatever_fits_a_lower_limit() {
+    simulation::for_each_seed(seeds(1..=2), async |network| {
+        let first = Cache::join(network.node("1").start().await?).await?;
+        for (key, len) in [("a", 900), ("b", 2_000), ("c", 900), ("d", 900)] {
+            first.access(key, Some(&"x".repeat(len))).await?;
+        }
+
+        let builder = network.node("2");
+        let builder = builder.configure(|config| config.messaging.message_len_max = 1_024);
+        let second = timeout(TIMEOUT, Cache::join(builder.start().await?)).await??;
+        timeout(TIMEOUT, first.leave()).await?;
+
+        for (key, len) in [("a", 900), ("b", 0), ("c", 900), ("d", 900)] {
+            assert_eq!(second.access(key, None).await?.len(), len, "{key}");
+        }
         Ok(())
     });
 }
