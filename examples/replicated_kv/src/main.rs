@@ -72,7 +72,7 @@ impl fmt::Display for PutCommand {
 }
 
 /// The maximum number of log entries per message.
-const ENTRIES_MAX: u64 = 64;
+const ENTRIES_MAX: u64 = 32;
 
 const USAGE: &str = "\
 replicated_kv serve --id ID --bind ADDR --client ADDR --data DIR --chain FILE --key FILE [--contacts ADDR,..] [--found]

@@ -33,7 +33,7 @@ use crate::{PutCommand, Raft, RaftNodeId};
 
 const SUBJECT: &str = "kv";
 /// The maximum line length, chosen so that a message containing [`crate::ENTRIES_MAX`] entries of
-/// this size stays under Phalanx's 4 MiB limit.
+/// this size stays under Phalanx's 4 MiB limit, even if JSON escapes every byte as six.
 const LINE_LEN_MAX: u64 = 16 << 10;
 /// How long the leader may take to execute a command.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(5);
@@ -162,5 +162,36 @@ impl KvService {
             },
             Err(error) => format!("refused {error}"),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use openraft::raft::AppendEntriesRequest;
+    use openraft::{CommittedLeaderId, EntryPayload, LogId, Vote};
+    use phalanx::MessagingConfig;
+
+    use super::*;
+    use crate::{ENTRIES_MAX, RaftLogEntry, TypeConfig};
+
+    #[test]
+    fn largest_log_batch_fits_in_one_message() {
+        let log_id = LogId::new(CommittedLeaderId::new(u64::MAX, RaftNodeId::MAX), u64::MAX);
+        let payload = EntryPayload::Normal(PutCommand {
+            key: String::new(),
+            value: "\u{1}".repeat(LINE_LEN_MAX as usize),
+        });
+        let request = AppendEntriesRequest::<TypeConfig> {
+            vote: Vote::new_committed(u64::MAX, RaftNodeId::MAX),
+            prev_log_id: Some(log_id),
+            entries: vec![RaftLogEntry { log_id, payload }; ENTRIES_MAX as usize],
+            leader_commit: Some(log_id),
+        };
+        let len = serde_json::to_vec(&request).unwrap().len() as u64;
+        let max = MessagingConfig::default().message_len_max;
+        assert!(
+            len <= max,
+            "the batch takes {len} bytes, but only {max} fit"
+        );
     }
 }
