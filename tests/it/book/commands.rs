@@ -2,6 +2,8 @@
 //!
 //! * An `sh` block is pasted into a shell exactly as written. Every command must succeed, except
 //!   that one command must fail before each `echo $?`.
+//! * The shell doesn't report failures to the left of `&&` or `||`. A chain must therefore end its
+//!   block, whose exit status is checked, or later commands or output must depend on it.
 //! * A `console` block gives the complete output of the commands above it. `…` matches any text,
 //!   and on a line by itself it matches any number of lines. Repeated spaces count as one. Without
 //!   a `console` block, the output isn't checked.
@@ -78,13 +80,13 @@ macro_rules! run_pages {
                 #[test]
                 $(#[$attribute])*
                 fn bash() {
-                    super::run($file, "bash");
+                    super::run_page(&super::MarkdownPage::open($file), "bash");
                 }
 
                 #[test]
                 #[ignore = "needs zsh; run by `.ci/run book`"]
                 fn zsh() {
-                    super::run($file, "zsh");
+                    super::run_page(&super::MarkdownPage::open($file), "zsh");
                 }
             }
         )+
@@ -122,11 +124,11 @@ run_pages! {
     partition_tutorial_runs: "docs/tutorial/partition.md",
 }
 
-fn run(file: &str, shell: &'static str) {
+pub(super) fn run_page(page: &MarkdownPage, shell: &'static str) {
     let ports = PortMapping::new();
     let page = MarkdownPage {
-        text: ports.apply(&MarkdownPage::open(file).text),
-        ..MarkdownPage::open(file)
+        file: page.file.clone(),
+        text: ports.apply(&page.text),
     };
     let steps = steps(&page).unwrap_or_else(|error| panic!("{error}"));
     if let Some(session) = ShellSession::start(shell, &steps) {
@@ -298,6 +300,20 @@ fn page_parser_separates_commands_from_output() {
             file: String::new(),
         };
         assert!(steps(&page).is_err(), "{wrong} should be rejected");
+    }
+}
+
+#[test]
+fn block_fails_if_its_final_chain_breaks() {
+    for (chain, mismatches) in [("true && true", 0), ("false && true", 1)] {
+        let page = MarkdownPage {
+            text: format!("```sh\n{chain}\n```\n"),
+            file: String::new(),
+        };
+        let steps = steps(&page).unwrap();
+        if let Some(session) = ShellSession::start("bash", &steps) {
+            assert_eq!(session.mismatches(&steps, "").len(), mismatches, "{chain}");
+        }
     }
 }
 

@@ -4,6 +4,7 @@
 mod api_examples;
 mod commands;
 mod examples;
+mod failed_steps;
 mod kubernetes;
 mod leaked_ca;
 mod links;

@@ -173,7 +173,8 @@ impl Drop for ShellProcess {
 }
 
 /// Builds a script from the unmodified blocks. After each block, the shell records how many
-/// commands failed and exits if that number doesn't match the page.
+/// commands failed and exits if that number doesn't match the page. A broken `&&` chain doesn't
+/// trigger the `ERR` trap, so the block's exit status counts too.
 fn script(steps: &[BookPageStep]) -> String {
     let mut script = format!("{CARGO}trap 'failures=$((failures + 1))' ERR\n");
     for (number, step) in steps.iter().enumerate() {
@@ -186,6 +187,7 @@ fn script(steps: &[BookPageStep]) -> String {
                 let failures = commands.failures();
                 script += &format!(
                     "failures=0; exec >\"$SESSION/out.{number}\" 2>&1\n{text}\n\
+                     [ $? = 0 ] || [ $failures != 0 ] || failures=1\n\
                      echo $failures >>\"$SESSION/statuses\"; [ $failures = {failures} ] || exit\n"
                 );
             }

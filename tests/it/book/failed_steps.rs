@@ -1,0 +1,137 @@
+//! Runs the book's recipes with a step that fails, and checks what survives.
+
+use super::commands::run_page;
+use super::page::MarkdownPage;
+
+const RESTART: &str = "docs/howto/rolling-restart.md";
+const ROTATION: &str = "docs/howto/rotate-certificates.md";
+
+#[test]
+#[ignore = "slow; run by `.ci/run book`"]
+fn rolling_restart_cannot_be_repeated_while_broker_is_down() {
+    Walkthrough::new(RESTART)
+        .shell("echo 'mistyped: [' >> nodes/node1.yaml")
+        .paste_failing("restart()", "timed out")
+        .expect_alive(&[0, 2])
+        // Broker 0 wouldn't return either if a second attempt stopped it.
+        .shell("echo 'mistyped: [' >> nodes/node0.yaml")
+        .paste_failing("restart()", "timed out")
+        .expect_alive(&[0, 2])
+        .run();
+}
+
+#[test]
+#[ignore = "slow; run by `.ci/run book`"]
+fn rolling_restart_with_mistyped_setting_stops_one_broker() {
+    Walkthrough::new(RESTART)
+        .shell("export ZEEBE_BROKER_CLUSTER_MEMBERSHIP_FAILURETIMEOUT=30x")
+        .paste_failing("restart()", "timed out")
+        .expect_alive(&[1, 2])
+        .run();
+}
+
+#[test]
+#[ignore = "slow; run by `.ci/run book`"]
+fn tls_rollout_with_missing_key_stops_no_broker() {
+    Walkthrough::new(RESTART)
+        .shell("rm nodes/node1.key")
+        .paste_failing("JOINRETRYREFUSED", "node1.key")
+        .expect_alive(&[0, 1, 2])
+        .run();
+}
+
+#[test]
+#[ignore = "slow; run by `.ci/run book`"]
+fn retirement_keeps_broker_after_failed_restart() {
+    Walkthrough::new(RESTART)
+        .paste("restart()")
+        .paste("issue 3")
+        .paste("check()")
+        .shell("echo 'mistyped: [' >> nodes/node0.yaml")
+        .paste_failing("VOTERS=0,1,3", "timed out")
+        .expect_alive(&[1, 2, 3])
+        .run();
+}
+
+#[test]
+#[ignore = "slow; run by `.ci/run book`"]
+fn ca_rotation_keeps_files_after_failed_step() {
+    for missing in ["next/ca.key", "authority/ca.pem"] {
+        Walkthrough::new(ROTATION)
+            .paste("certs ca next")
+            .shell(&format!("cp -R nodes before; rm {missing}"))
+            .paste_failing("certs node new", missing)
+            .shell("for file in before/*; do cmp $file nodes/$(basename $file); done")
+            // Even a reader who overlooks the error must be left with usable files.
+            .paste_failing("cp new/node*", "")
+            .shell("for n in 0 1 2; do phalanx config check --config nodes/node$n.yaml; done")
+            .expect_alive(&[0, 1, 2])
+            .run();
+    }
+}
+
+/// A selection of one page's blocks, interleaved with the test's own commands.
+struct Walkthrough {
+    page: MarkdownPage,
+    markdown: String,
+}
+
+impl Walkthrough {
+    /// Begins with the block that starts the page's cluster.
+    fn new(file: &str) -> Self {
+        let empty = Self {
+            page: MarkdownPage::open(file),
+            markdown: String::new(),
+        };
+        empty.paste("phalanx broker")
+    }
+
+    /// Adds commands that must succeed.
+    fn shell(mut self, commands: &str) -> Self {
+        self.markdown += &format!("```sh\n{commands}\n```\n");
+        self
+    }
+
+    /// Adds the first block that contains `marker`. Its commands must succeed.
+    fn paste(self, marker: &str) -> Self {
+        let block = self.block(marker);
+        self.shell(&block)
+    }
+
+    /// Like `paste`, but the commands may fail, and must print `error`.
+    fn paste_failing(mut self, marker: &str, error: &str) -> Self {
+        let block = self.block(marker);
+        self = self.shell(&format!("{{\n{block}\n}} || true"));
+        self.markdown += &format!("```console\n…\n…{error}…\n…\n```\n");
+        self
+    }
+
+    /// Checks that the brokers are running and see each other.
+    fn expect_alive(self, brokers: &[u16]) -> Self {
+        let states: Vec<_> = brokers.iter().map(|id| format!("{id}=alive")).collect();
+        let states = states.join(",");
+        brokers.iter().fold(self, |walkthrough, id| {
+            let port = 9600 + 10 * id;
+            walkthrough.shell(&format!("phalanx members --admin :{port} --until {states}"))
+        })
+    }
+
+    /// Returns a block's commands, shortening the wait for a broker that will never return.
+    fn block(&self, marker: &str) -> String {
+        let blocks = self.page.blocks();
+        let mut texts = blocks.iter().map(|block| block.lines.join("\n"));
+        let text = texts.find(|text| text.contains(marker));
+        text.unwrap_or_else(|| panic!("{} should have a block with {marker:?}", self.page.file))
+            .replace("--until $n", "--within 20s --until $n")
+    }
+
+    fn run(self) {
+        let page = MarkdownPage {
+            file: format!("walkthrough of {}", self.page.file),
+            text: self.markdown,
+        };
+        for shell in ["bash", "zsh"] {
+            run_page(&page, shell);
+        }
+    }
+}
