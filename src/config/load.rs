@@ -180,7 +180,7 @@ pub fn load_mappings(
     environment: impl Iterator<Item = (String, String)>,
 ) -> Result<LoadedConfig, ConfigError> {
     let mut diagnostics = Diagnostics {
-        denies_unknown: true,
+        is_scenario: true,
         ..Diagnostics::default()
     };
     let variables = environment.collect();

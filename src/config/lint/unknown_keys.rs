@@ -183,7 +183,7 @@ impl UnknownName {
             _ => format!("unknown key {}", self.name),
         };
         let diagnostic = Diagnostic::new(None, &self.source, text, remedy);
-        if is_error || diagnostics.denies_unknown {
+        if is_error || diagnostics.is_scenario {
             diagnostics.errors.push(diagnostic);
         } else {
             diagnostics.warnings.push(diagnostic);

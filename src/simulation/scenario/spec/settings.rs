@@ -336,6 +336,12 @@ mod tests {
     }
 
     #[test]
+    fn plaintext_node_ignores_tls_rules() {
+        let rule = "zeebe.broker.network.security.clientAuth: required";
+        assert_eq!(simulated(false, rule), simulated(false, ""));
+    }
+
+    #[test]
     fn tls_setting_overrides_tls_key() {
         for tls in [false, true] {
             let config = format!("zeebe.broker.network.security.enabled: {tls}");
