@@ -53,8 +53,8 @@ pub enum ContactPointError {
     Token,
     /// The input contains several contact points, or is wrapped in quotes or brackets.
     #[error(
-        "expected a comma-separated list without brackets, quotes, spaces or semicolons, as in \
-         a:26502,b:26502"
+        "each contact point must be a single host:port without brackets, quotes, spaces or \
+         semicolons (variables and flags take a comma-separated list, as in a:26502,b:26502)"
     )]
     Separator,
     /// The input contains more than one colon.
