@@ -32,11 +32,14 @@ fn rolling_restart_with_mistyped_setting_stops_one_broker() {
 
 #[test]
 #[ignore = "slow; run by `.ci/run book`"]
-fn tls_rollout_with_missing_key_stops_no_broker() {
+fn tls_rollout_needs_every_key_and_broker() {
     Walkthrough::new(RESTART)
-        .shell("rm nodes/node1.key")
+        .shell("mv nodes/node1.key .")
         .paste_failing("JOINRETRYREFUSED", "node1.key")
         .expect_alive(&[0, 1, 2])
+        .shell("mv node1.key nodes; phalanx leave --admin :9610")
+        .paste_failing("JOINRETRYREFUSED", "timed out")
+        .expect_alive(&[0, 2])
         .run();
 }
 
