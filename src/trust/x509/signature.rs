@@ -45,12 +45,17 @@ pub(crate) fn provider() -> Arc<CryptoProvider> {
     PROVIDER.clone()
 }
 
-/// Returns a provider restricted to the hybrid post-quantum key exchange and a single cipher suite.
+/// Returns the provider for QUIC, which is restricted to the hybrid post-quantum key exchange.
 pub(crate) fn post_quantum_provider() -> Arc<CryptoProvider> {
     static PROVIDER: LazyLock<Arc<CryptoProvider>> = LazyLock::new(|| {
         Arc::new(CryptoProvider {
             kx_groups: vec![kx_group::X25519MLKEM768],
-            cipher_suites: vec![cipher_suite::TLS13_AES_256_GCM_SHA384],
+            // Nodes negotiate the first suite. rustls and quinn require the second to protect
+            // Initial packets (RFC 9001 §5.2).
+            cipher_suites: vec![
+                cipher_suite::TLS13_AES_256_GCM_SHA384,
+                cipher_suite::TLS13_AES_128_GCM_SHA256,
+            ],
             ..aws_lc_rs::default_provider()
         })
     });

@@ -23,7 +23,7 @@ impl TlsParameters {
     }
 
     /// Returns the parameters for a QUIC connection. quinn doesn't expose them, but only one key
-    /// exchange and one cipher suite are enabled.
+    /// exchange is enabled and every node prefers the same cipher suite.
     #[cfg(feature = "quic")]
     pub(crate) const fn quic() -> Self {
         Self {
