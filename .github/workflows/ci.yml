@@ -69,7 +69,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        step: [advisories, attack, libfuzzer, limbo, long]
+        step: [advisories, attack, latest, libfuzzer, limbo, long]
     steps:
       - uses: actions/checkout@v6
         with:
