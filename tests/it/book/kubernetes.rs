@@ -5,6 +5,14 @@ use phalanx_test_support::{isolated_command, read_between};
 use crate::cli::fixture::run;
 
 #[test]
+fn spread_constraint_selects_exactly_the_voters() {
+    let manifest = "docs/deploy/kubernetes/phalanx.yaml";
+    let voters = read_between(manifest, "CLUSTER_VOTERS, value: \"", "\"");
+    let selected = read_between(manifest, "pod-index, operator: In, values: [", "]");
+    assert_eq!(selected.replace(['"', ' '], ""), voters);
+}
+
+#[test]
 fn identity_rule_accepts_pod_dns_name() {
     let rule = read_between(
         "docs/howto/kubernetes.md",
