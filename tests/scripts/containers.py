@@ -29,6 +29,8 @@ BASE = "localhost/phalanx-base:bookworm"
 BUILDER = "localhost/phalanx-builder:test"
 TIMEOUT = 60
 TOKEN = "8d6bff1b2c0e4a7f93"
+# The brokers run as an ordinary user, since root is exempt from some limits.
+USER = 54321
 
 
 def main():
@@ -50,20 +52,32 @@ def main():
         [binary, "certs", "dev", "--nodes", "3", work / "certificates"], stdout=subprocess.DEVNULL
     )
     (work / "certificates/revoked.txt").write_text("# Revoked keys\n")
+    run(["chown", "-R", USER, work / "certificates"])
     os.environ |= {
         "PHALANX_IMAGE": IMAGE,
         "PHALANX_CERTIFICATES": str(work / "certificates"),
-        "PHALANX_USER": "0:0",
+        "PHALANX_USER": f"{USER}:{USER}",
         "PHALANX_TOKEN": TOKEN,
         "PHALANX_DASHBOARD": f"127.0.0.1:{DASHBOARD_PORT}",
     }
     try:
-        run_scenario(engine)
+        with busy_desktop():
+            run_scenario(engine)
     except BaseException:
         engine.compose("logs", check=False)
         raise
     finally:
         engine.compose("down", check=False)
+
+
+@contextlib.contextmanager
+def busy_desktop():
+    """Runs other processes as the brokers' user, which must not count towards the containers' limits."""
+    # Each `cat` exits once its input is closed.
+    with contextlib.ExitStack() as processes:
+        for _ in range(600):
+            processes.enter_context(subprocess.Popen("cat", stdin=subprocess.PIPE, user=USER))
+        yield
 
 
 def run_scenario(engine):
@@ -146,7 +160,8 @@ def find_engine():
             succeeds([sys.executable, "-m", "venv", venv])
             succeeds([venv / "bin/pip", "install", "--quiet", "podman-compose==1.*"])
         if succeeds([compose, "--version"]):
-            return Engine("podman", [compose])
+            # podman's default exceeds the hard limit on some hosts. A limit in compose.yaml would still win.
+            return Engine("podman", [compose, "--podman-run-args=--ulimit=nproc=4096:4096"])
     return None
 
 
