@@ -49,6 +49,7 @@ def main():
     try:
         boot(work)
         run_scenario()
+        check_retries(work / "etc/certificate.pem")
     except BaseException:
         inside("journalctl", "--no-pager", "-n", "50", stdout=None, check=False)
         raise
@@ -126,6 +127,17 @@ def run_scenario():
     journal = ["journalctl", "--no-pager", "-o", "cat", "-u", UNIT]
     until("the broker to log that it left the cluster", lambda: "left the cluster" in inside(*journal).stdout)
     print("the stopped broker left the cluster and exited with code 0")
+
+
+def check_retries(certificate):
+    """Checks that systemd keeps retrying a broker that is restarted while its certificate is missing."""
+    hidden = certificate.rename(certificate.with_suffix(".hidden"))
+    # By default, systemd gives up after five starts in ten seconds.
+    inside("sh", "-c", f"for _ in $(seq 10); do systemctl restart {UNIT} 2>/dev/null || true; done")
+    assert systemctl("is-active", UNIT) != "active", "the broker should need its certificate"
+    hidden.rename(certificate)
+    until("systemd to retry the broker", lambda: systemctl("is-active", UNIT) == "active")
+    print("systemd kept retrying until the certificate arrived")
 
 
 def until(what, condition):
