@@ -240,6 +240,30 @@ fn startup_errors_name_setting_and_remedy() {
     }
 }
 
+/// The systemd unit doesn't retry after exit code 2, and a file may not have been written yet.
+#[test]
+fn invalid_token_is_usage_error_only_when_inline() {
+    let fixture = BrokerFixture::new(1);
+    fs::write(fixture.directory().join("empty"), "").unwrap();
+    fs::write(fixture.directory().join("encrypted"), b"Salted__\xff").unwrap();
+    for (exit, variable, value) in [
+        (2, "ZEEBE_BROKER_CLUSTER_TOKEN", "short"),
+        (3, "ZEEBE_BROKER_CLUSTER_TOKENFILE", "empty"),
+        (3, "ZEEBE_BROKER_CLUSTER_TOKENFILE", "encrypted"),
+        (2, "MANAGEMENT_SERVER_TOKEN", "short"),
+        (3, "MANAGEMENT_SERVER_TOKENFILE", "empty"),
+        (3, "MANAGEMENT_SERVER_TOKENFILE", "encrypted"),
+    ] {
+        let output = phalanx(&fixture.variables(0, &BrokerSecurity::Plain, &[]))
+            .env(variable, value)
+            .arg("broker")
+            .current_dir(fixture.directory())
+            .output()
+            .unwrap();
+        expect_error(&format!("{variable}={value}"), &output, exit, [variable]);
+    }
+}
+
 #[test]
 fn gateway_startup_error_names_gateway_setting() {
     let variables = [
