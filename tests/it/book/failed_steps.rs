@@ -32,14 +32,42 @@ fn rolling_restart_with_mistyped_setting_stops_one_broker() {
 
 #[test]
 #[ignore = "slow; run by `.ci/run book`"]
+fn rolling_restart_stops_nothing_while_broker_is_cut_off() {
+    Walkthrough::new(RESTART)
+        // As the only broker with TLS, broker 2 is ready but can't reach its peers.
+        .shell("phalanx leave --admin :9620")
+        .shell("export ZEEBE_BROKER_CLUSTER_JOINRETRYREFUSED=true")
+        .shell("ZEEBE_BROKER_NETWORK_SECURITY_ENABLED=true start 2")
+        .expect_alive(&[2])
+        // Broker 0 wouldn't return if the rollout stopped it.
+        .shell("echo 'mistyped: [' >> nodes/node0.yaml")
+        .paste_failing("restart()", "timed out")
+        .expect_alive(&[0, 1])
+        .run();
+}
+
+#[test]
+#[ignore = "slow; run by `.ci/run book`"]
 fn tls_rollout_needs_every_key_and_broker() {
     Walkthrough::new(RESTART)
         .shell("mv nodes/node1.key .")
         .paste_failing("JOINRETRYREFUSED", "node1.key")
         .expect_alive(&[0, 1, 2])
         .shell("mv node1.key nodes; phalanx leave --admin :9610")
-        .paste_failing("JOINRETRYREFUSED", "timed out")
+        .paste_failing("JOINRETRYREFUSED", "no response")
         .expect_alive(&[0, 2])
+        .run();
+}
+
+#[test]
+#[ignore = "slow; run by `.ci/run book`"]
+fn halted_tls_rollout_can_be_rolled_back() {
+    Walkthrough::new(RESTART)
+        // Without the CA, each chain file is valid on its own but trusts no peer.
+        .shell("for file in nodes/*.pem; do sed '/^-----END/q' $file > leaf; mv leaf $file; done")
+        .paste_failing("JOINRETRYREFUSED", "timed out")
+        .shell("export ZEEBE_BROKER_NETWORK_SECURITY_ENABLED=false; switch_tls 2 1 0")
+        .expect_alive(&[0, 1, 2])
         .run();
 }
 
