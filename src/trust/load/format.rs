@@ -26,7 +26,7 @@ pub(crate) fn describe_format(bytes: &[u8]) -> String {
         [0xfe, 0xff, ..] | [0xff, 0xfe, ..] => UTF16,
         [0, 1..=0x7f, 0, 1..=0x7f, ..] | [1..=0x7f, 0, 1..=0x7f, 0, ..] => UTF16,
         _ if is_inline_pem_or_der(&String::from_utf8_lossy(bytes)) => {
-            "the file is base64-encoded PEM"
+            "the file is base64-encoded and must be decoded first"
         }
         _ => DerFormat::detect(bytes).map_or("the file has no BEGIN line", DerFormat::description),
     };

@@ -115,6 +115,8 @@ fn load_error_names_actual_file_format() {
     let utf16: Vec<u8> = chain.encode_utf16().flat_map(u16::to_le_bytes).collect();
     let encoded = pem::encode_base64(chain.as_bytes());
     let request = pem("CERTIFICATE REQUEST", &[0x30, 3, 2, 1, 0]);
+    let key_store = [0x30, 0x80, 2, 1, 3];
+    let decode = "the file is base64-encoded and must be decoded first";
     for (content, format) in [
         (&b""[..], "the file is empty"),
         (b"\n", "the file is empty"),
@@ -124,17 +126,15 @@ fn load_error_names_actual_file_format() {
             "the file is PEM containing CERTIFICATE REQUEST",
         ),
         (&own, "a DER certificate, which `openssl x509 -inform DER`"),
-        (&[0x30, 0x80, 2, 1, 3], "the file is PKCS#12"),
+        (&key_store, "the file is PKCS#12"),
         (
             &[0xfe, 0xed, 0xfe, 0xed, 0],
             "(JKS), which keytool can convert",
         ),
         (&utf16, "UTF-16"),
-        (encoded.as_bytes(), "the file is base64-encoded PEM"),
-        (
-            format!("tls.crt: {}", *encoded).as_bytes(),
-            "the file is base64-encoded PEM",
-        ),
+        (encoded.as_bytes(), decode),
+        (format!("tls.crt: {}", *encoded).as_bytes(), decode),
+        (pem::encode_base64(&key_store).as_bytes(), decode),
     ] {
         fs::write(path("it"), content).unwrap();
         let mut cases = vec![
