@@ -11,8 +11,8 @@ use phalanx::simulation::for_each_seed;
 use phalanx::{Node, NodeBuilder, config};
 use phalanx_test_support::{assert_child_passes, child_test, in_own_process, is_child_test};
 
-use crate::cli::fixture::{request, request_with};
 use crate::support::free_ports;
+use crate::support::http::{request, request_with};
 
 fn load(role: Role, yaml: &str) -> Result<NodeBuilder, config::ConfigError> {
     assert!(

@@ -5,8 +5,6 @@
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::io::{Read, Write};
-use std::net::{Ipv4Addr, TcpStream};
 use std::ops::RangeInclusive;
 use std::path::Path;
 use std::process::{Command, ExitStatus};
@@ -17,6 +15,7 @@ use phalanx_trust::{DevCertificates, DevNodeFiles};
 use serde_json::Value;
 use tempfile::TempDir;
 
+pub(crate) use crate::support::http::{request, request_with};
 use crate::support::{ChildProcess, free_ports, now, wait_until};
 use crate::tls::openssl_recipes::NodeCertFiles;
 
@@ -319,30 +318,6 @@ pub(crate) fn run(command: &mut Command) -> (Option<i32>, String, String) {
         text(output.stdout),
         text(output.stderr),
     )
-}
-
-/// Sends a request to a management port and returns the response's head and body.
-pub(crate) fn request(port: u16, method: &str, path: &str) -> Result<(String, String), String> {
-    request_with(port, method, path, "")
-}
-
-/// Like `request`, but with extra headers, each terminated by CRLF.
-pub(crate) fn request_with(
-    port: u16,
-    method: &str,
-    path: &str,
-    headers: &str,
-) -> Result<(String, String), String> {
-    let text = |error: std::io::Error| error.to_string();
-    let mut stream = TcpStream::connect((Ipv4Addr::LOCALHOST, port)).map_err(text)?;
-    stream.set_read_timeout(Some(TIMEOUT)).map_err(text)?;
-    write!(stream, "{method} {path} HTTP/1.0\r\n{headers}\r\n").map_err(text)?;
-    let mut response = String::new();
-    stream.read_to_string(&mut response).map_err(text)?;
-    let (head, body) = response
-        .split_once("\r\n\r\n")
-        .ok_or("malformed HTTP response")?;
-    Ok((head.to_owned(), body.to_owned()))
 }
 
 /// Counts the errors and warnings in a command's output, leaving out their help and note lines.

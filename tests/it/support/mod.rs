@@ -3,6 +3,7 @@
 
 pub(crate) mod browser;
 pub(crate) mod cargo;
+pub(crate) mod http;
 mod nodes;
 mod ports;
 mod process;
