@@ -1,5 +1,6 @@
 //! Finds free ports for processes that have to be given one before they start.
 
+use std::io::{self, Read};
 use std::net::{Ipv4Addr, TcpListener, UdpSocket};
 use std::ops::RangeInclusive;
 use std::process;
@@ -21,10 +22,21 @@ pub(crate) fn free_ports(count: u16) -> RangeInclusive<u16> {
             let first = FIRST + process.wrapping_add(call) % slots * STRIDE;
             first..=first + count - 1
         })
-        .find(|ports| ports.clone().all(is_free))
+        .find(are_free)
         .unwrap_or_else(|| {
             panic!("failed to find {count} consecutive free ports in {FIRST}..{LAST}")
         })
+}
+
+/// Probes the ports by binding them, and returns only once they can be bound again.
+fn are_free(ports: &RangeInclusive<u16>) -> bool {
+    // If another test spawns a process during the probe, the child holds our sockets until it calls
+    // `exec`. It holds this pipe for just as long, so reading to the end waits for it.
+    let (mut reader, writer) = io::pipe().unwrap();
+    let are_free = ports.clone().all(is_free);
+    drop(writer);
+    reader.read_to_end(&mut Vec::new()).unwrap();
+    are_free
 }
 
 fn is_free(port: u16) -> bool {
