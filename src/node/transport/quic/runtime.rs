@@ -13,8 +13,9 @@ use parking_lot::Mutex;
 use quinn::udp::{RecvMeta, Transmit};
 use quinn::{AsyncTimer, Runtime, TimeSource, TokioRuntime, UdpPoller};
 use socket2::{Domain, Protocol, Socket, Type};
-use tokio::task::JoinSet;
+use tokio::task::{AbortHandle, JoinSet};
 
+use super::DATAGRAM_LEN_MAX;
 use crate::runtime::socket_options::set_dual_stack;
 use crate::runtime::traits::{AsyncUdpSocket, NodeRuntime};
 use phalanx_common::Timestamp;
@@ -32,7 +33,57 @@ pub(super) fn bind(
     set_dual_stack(&socket, addr)?;
     options.apply(&socket)?;
     socket.bind(&addr.into())?;
-    TokioRuntime.wrap_udp_socket(socket.into())
+    let socket = TokioRuntime.wrap_udp_socket(socket.into())?;
+    Ok(Arc::new(SizeLimitedSocket(socket)))
+}
+
+/// Drops datagrams larger than [`DATAGRAM_LEN_MAX`], each of which could stall the node.
+///
+/// quinn only enforces the limit through the size of its receive buffers. That suffices for a
+/// [`RuntimeSocket`], but with receive offload, a buffer has room for dozens of datagrams.
+#[derive(Debug)]
+struct SizeLimitedSocket(Arc<dyn quinn::AsyncUdpSocket>);
+
+impl quinn::AsyncUdpSocket for SizeLimitedSocket {
+    fn create_io_poller(self: Arc<Self>) -> Pin<Box<dyn UdpPoller>> {
+        Arc::clone(&self.0).create_io_poller()
+    }
+
+    fn try_send(&self, transmit: &Transmit<'_>) -> io::Result<()> {
+        self.0.try_send(transmit)
+    }
+
+    fn poll_recv(
+        &self,
+        context: &mut Context<'_>,
+        buffers: &mut [IoSliceMut<'_>],
+        meta: &mut [RecvMeta],
+    ) -> Poll<io::Result<usize>> {
+        let count = ready!(self.0.poll_recv(context, buffers, meta))?;
+        for received in &mut meta[..count] {
+            // A buffer may hold several datagrams of `stride` bytes each.
+            if received.stride > DATAGRAM_LEN_MAX.into() {
+                received.len = 0;
+            }
+        }
+        Poll::Ready(Ok(count))
+    }
+
+    fn local_addr(&self) -> io::Result<SocketAddr> {
+        self.0.local_addr()
+    }
+
+    fn max_transmit_segments(&self) -> usize {
+        self.0.max_transmit_segments()
+    }
+
+    fn max_receive_segments(&self) -> usize {
+        self.0.max_receive_segments()
+    }
+
+    fn may_fragment(&self) -> bool {
+        self.0.may_fragment()
+    }
 }
 
 /// Like quinn's tokio runtime, but able to abort the tasks it spawns.
