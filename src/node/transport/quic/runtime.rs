@@ -2,6 +2,7 @@
 //!
 //! Like the rest of the node, quinn gets its timers and monotonic time from tokio.
 
+use std::cell::Cell;
 use std::io::{self, IoSliceMut};
 use std::net::SocketAddr;
 use std::pin::Pin;
@@ -106,7 +107,8 @@ impl Runtime for QuicTasks {
     fn spawn(&self, future: Pin<Box<dyn Future<Output = ()> + Send>>) {
         let mut tasks = self.0.lock();
         while tasks.try_join_next().is_some() {}
-        tasks.spawn(future);
+        let task = tasks.spawn(future);
+        let _ = SPAWNED.try_with(|spawned| spawned.set(Some(task)));
     }
 
     fn wrap_udp_socket(
@@ -118,6 +120,40 @@ impl Runtime for QuicTasks {
 
     fn now(&self) -> Instant {
         TokioRuntime.now()
+    }
+}
+
+tokio::task_local! {
+    /// Passes a new task from [`QuicTasks`] to [`AbortOnDrop::capture`], since quinn doesn't return
+    /// the tasks it spawns.
+    static SPAWNED: Cell<Option<AbortHandle>>;
+}
+
+/// Aborts a connection's task when dropped, which frees the connection immediately.
+///
+/// quinn itself would keep a closed connection for as long as the peer chooses, possibly forever.
+pub(super) struct AbortOnDrop(Option<AbortHandle>);
+
+impl AbortOnDrop {
+    /// Runs `start` and guards the task that it spawns on [`QuicTasks`].
+    pub(super) fn capture<T>(start: impl FnOnce() -> T) -> (T, Self) {
+        SPAWNED.sync_scope(Cell::default(), || {
+            let started = start();
+            (started, Self(SPAWNED.with(Cell::take)))
+        })
+    }
+
+    /// Lets the task keep running.
+    pub(super) fn detach(mut self) {
+        self.0 = None;
+    }
+}
+
+impl Drop for AbortOnDrop {
+    fn drop(&mut self) {
+        if let Some(task) = &self.0 {
+            task.abort();
+        }
     }
 }
 
