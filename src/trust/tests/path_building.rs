@@ -2,6 +2,7 @@
 //! critical extensions and missing CAs.
 
 use super::*;
+use crate::x509::der::tlv;
 
 /// This is the most common mistake when following a tutorial with OpenSSL's defaults: every
 /// certificate has the same name, and the CA is left out of the chain files.
@@ -148,6 +149,31 @@ fn unsupported_critical_extension_is_rejected_with_remedy() {
                 }
             }
         }
+    }
+}
+
+/// Anyone can get these errors logged, since they don't require a trusted certificate.
+#[test]
+fn long_oid_is_truncated_in_errors() {
+    let pki = TestPki::new(&CertBuilder::ca("root", "root"));
+    let oid = [0x7f; 10_000];
+    let added = extension(&oid, Critical, &[]);
+    let algorithm = tlv(0x06, &oid).leak();
+    let peer = || CertBuilder::v3("peer", "root");
+    let unknown_algorithm = CertBuilder {
+        inner_algorithm: algorithm,
+        outer_algorithm: algorithm,
+        ..peer()
+    };
+    for (leaf, reason) in [
+        (peer().with(added.clone()), "unknown-critical-extension"),
+        (peer().with(added.clone()).with(added), "bad-certificate"),
+        (unknown_algorithm, "weak-signature"),
+    ] {
+        let leaf = leaf.sign(&TestKey::new(), &pki.root_key);
+        let text = assert_refused(&pki.verifier(), &[&leaf], reason).to_string();
+        assert!(text.contains("127.127"), "{text}");
+        assert!(text.len() < 300, "{reason} took {} bytes", text.len());
     }
 }
 

@@ -18,7 +18,7 @@ use x509_parser::extensions::{self, X509Extension};
 use x509_parser::nom::Parser;
 use x509_parser::prelude::{ASN1Time, X509Certificate, X509Name, X509Version};
 
-use super::der::{BIT_STRING, DerFields, SEQUENCE, tlv};
+use super::der::{BIT_STRING, DerFields, SEQUENCE, oid_text, tlv};
 use super::distinguished_name::DistinguishedName;
 use super::peer_role::PeerRole;
 use phalanx_common::{Timestamp, UtcDateTime};
@@ -339,7 +339,7 @@ impl CertExtensions {
         for extension in list {
             if !seen.insert(extension.oid.as_bytes().to_vec()) {
                 return Err(CertificateError::RepeatedExtension {
-                    oid: extension.oid.to_id_string(),
+                    oid: oid_text(&extension.oid),
                 });
             }
             read.add(extension)?;
@@ -378,7 +378,7 @@ impl CertExtensions {
         } else if IGNORED_EXTENSIONS.contains(&extension.oid) {
             self.has_critical_policies |= extension.critical;
         } else if extension.critical {
-            self.unknown_critical = Some(extension.oid.to_id_string());
+            self.unknown_critical = Some(oid_text(&extension.oid));
         }
         Ok(())
     }
@@ -400,7 +400,7 @@ where
     match T::from_der(extension.value) {
         Ok(([], value)) => Ok(value),
         _ => Err(CertificateError::BadExtension {
-            oid: extension.oid.to_id_string(),
+            oid: oid_text(&extension.oid),
         }),
     }
 }

@@ -1,9 +1,10 @@
 //! Minimal helpers for reading and writing DER tag-length-value encodings (X.690 §10.1).
 
-use x509_parser::asn1_rs::{Any, FromDer};
+use x509_parser::asn1_rs::{Any, FromDer, Oid};
 
 pub(crate) const SEQUENCE: u8 = 0x30;
 pub(crate) const BIT_STRING: u8 = 0x03;
+const OID_LEN_SHOWN_MAX: usize = 100;
 
 /// Encodes a tag-length-value triple, using the shortest form of the length.
 pub(crate) fn tlv(tag: u8, contents: &[u8]) -> Vec<u8> {
@@ -19,6 +20,11 @@ pub(crate) fn tlv(tag: u8, contents: &[u8]) -> Vec<u8> {
     }
     encoded.extend_from_slice(contents);
     encoded
+}
+
+/// Formats an OID in dotted notation. It may come from a peer, so it is truncated.
+pub(crate) fn oid_text(oid: &Oid<'_>) -> String {
+    oid.to_id_string().chars().take(OID_LEN_SHOWN_MAX).collect()
 }
 
 /// Iterates over the fields of a DER sequence, stopping at the first malformed one.

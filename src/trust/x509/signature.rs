@@ -19,6 +19,7 @@ use x509_parser::public_key::PublicKey;
 use x509_parser::x509::SubjectPublicKeyInfo;
 
 use super::certificate::{ParsedCertificate, SignedData};
+use super::der::oid_text;
 
 /// Why a signature was rejected.
 #[derive(Debug)]
@@ -206,7 +207,7 @@ pub(crate) fn name_of(oid: &Oid<'_>) -> String {
     curve
         .map(|(_, name)| *name)
         .or_else(|| oid_registry().get(oid).map(|entry| entry.sn()))
-        .map_or_else(|| oid.to_id_string(), str::to_owned)
+        .map_or_else(|| oid_text(oid), str::to_owned)
 }
 
 /// The TLS 1.3 schemes used for signed identities, one per key type.
