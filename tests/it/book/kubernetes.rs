@@ -12,6 +12,16 @@ fn spread_constraint_selects_exactly_the_voters() {
     assert_eq!(selected.replace(['"', ' '], ""), voters);
 }
 
+/// Declaring any rule turns off the scheduler's default spreading over zones. The rule that restores
+/// it must be soft, or voters would stay pending on machines without a zone label.
+#[test]
+fn voters_prefer_separate_zones() {
+    let manifest = "docs/deploy/kubernetes/phalanx.yaml";
+    let rule = read_between(manifest, "topology.kubernetes.io/zone", "securityContext");
+    assert!(rule.contains("whenUnsatisfiable: ScheduleAnyway"), "{rule}");
+    assert!(rule.contains("labelSelector: *voters"), "{rule}");
+}
+
 #[test]
 fn identity_rule_accepts_pod_dns_name() {
     let rule = read_between(
