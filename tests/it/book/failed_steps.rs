@@ -46,6 +46,36 @@ fn rolling_restart_stops_nothing_while_broker_is_cut_off() {
         .run();
 }
 
+/// Nothing listens at the advertised address, and only Linux routes it to loopback by default.
+#[cfg(target_os = "linux")]
+#[test]
+#[ignore = "slow; run by `.ci/run book`"]
+fn rolling_restart_halts_at_unreachable_broker_and_can_be_repeated() {
+    Walkthrough::new(RESTART)
+        .shell("export ZEEBE_BROKER_NETWORK_ADVERTISEDHOST=127.0.0.99")
+        // Broker 1 wouldn't return if the rollout stopped it.
+        .shell("cp nodes/node1.yaml .; echo 'mistyped: [' >> nodes/node1.yaml")
+        .paste_failing("restart()", "1 -> 0: ")
+        .expect_alive(&[1, 2])
+        .shell("mv node1.yaml nodes; unset ZEEBE_BROKER_NETWORK_ADVERTISEDHOST")
+        .shell("phalanx leave --admin :9600; start 0")
+        .paste("restart()")
+        .shell("phalanx doctor --admin :9600")
+        .run();
+}
+
+#[cfg(target_os = "linux")]
+#[test]
+#[ignore = "slow; run by `.ci/run book`"]
+fn rolling_restart_rolls_out_fix_for_unreachable_broker() {
+    Walkthrough::new(RESTART)
+        .shell("phalanx leave --admin :9620")
+        .shell("ZEEBE_BROKER_NETWORK_ADVERTISEDHOST=127.0.0.99 start 2")
+        .paste("restart()")
+        .shell("phalanx doctor --admin :9600")
+        .run();
+}
+
 #[test]
 #[ignore = "slow; run by `.ci/run book`"]
 fn tls_rollout_needs_every_key_and_broker() {
