@@ -1,7 +1,8 @@
 #!/usr/bin/env bash
 # Performs a rolling upgrade of three brokers and then rolls it back, with and without TLS, following
 # docs/howto/rolling-restart.md. Fails if metadata doesn't reach every broker after a restart, or if
-# any broker logs a suspicion or a protocol violation.
+# any broker logs a suspicion or a protocol violation. As in the guide, the new binary's commands
+# manage both versions.
 #
 #   tests/scripts/upgrade.sh OLD_BINARY NEW_BINARY
 set -euo pipefail
@@ -34,7 +35,6 @@ start() {
         MANAGEMENT_SERVER_PORT=$((base + 3 + $1)) \
         "$2" broker "${config[@]}" 2>>"node$1.log" &
     pids[$1]=$!
-    binaries[$1]=$2
 }
 
 # Waits for the brokers to see each other, then checks that a metadata update from each reaches them all.
@@ -42,12 +42,12 @@ check() {
     local n
     round=$((round + 1))
     for n in 0 1 2; do
-        "${binaries[n]}" members --admin "$(admin $n)" --until 0=alive,1=alive,2=alive >/dev/null
-        "${binaries[n]}" metadata set round "$round" --admin "$(admin $n)" >/dev/null
+        "$new" members --admin "$(admin $n)" --until 0=alive,1=alive,2=alive >/dev/null
+        "$new" metadata set round "$round" --admin "$(admin $n)" >/dev/null
     done
     for n in 0 1 2; do
         local deadline=$((SECONDS + 60))
-        until [ "$("${binaries[n]}" members --admin "$(admin $n)" | grep -c "round=$round")" = 3 ]; do
+        until [ "$("$new" members --admin "$(admin $n)" | grep -c "round=$round")" = 3 ]; do
             [ $SECONDS -lt $deadline ] || { echo "error: timed out waiting for metadata on broker $n" >&2; exit 1; }
             sleep 0.2
         done
@@ -57,7 +57,7 @@ check() {
 }
 
 stop() {
-    "${binaries[$1]}" leave --admin "$(admin "$1")" >/dev/null
+    "$new" leave --admin "$(admin "$1")" >/dev/null
     wait "${pids[$1]}"
     unset "pids[$1]"
 }
