@@ -142,7 +142,7 @@ function drawCertificates(view) {
           el("span", { class: "days" }, label ?? `${left} left`), el("b", {}, member),
           el("span", { class: "bar", "aria-hidden": "true" }, bar),
           el("small", {}, `${subject}, valid until ${clock(not_after)}`),
-          el("small", {}, `signed by ${issuer}, for ${hosts.join(", ")}`));
+          el("small", {}, hosts.length ? `signed by ${issuer}, for ${hosts.join(", ")}` : `signed by ${issuer}`));
       }))
     : el("p", { class: "none" }, "TLS is disabled, so there are no certificates. Unless a join token is set, anyone who can reach the cluster's ports can join."));
 }

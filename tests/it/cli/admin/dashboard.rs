@@ -1,5 +1,10 @@
 //! Tests the dashboard in a real browser, against running brokers.
 
+use std::fs;
+
+use phalanx_test_support::TestCa;
+use rcgen::CertificateParams;
+
 use crate::cli::daemon::log_flood::{INVALID_FRAME, send_and_close};
 use crate::cli::fixture::{
     BrokerFixture, BrokerProcess, BrokerSecurity, TIMEOUT, alive, all_but, request, wait_for_view,
@@ -7,6 +12,7 @@ use crate::cli::fixture::{
 use crate::support::browser::save_screenshot;
 use crate::support::wait_until;
 use crate::support::webdriver::{BrowserPage, Viewport};
+use crate::tls::openssl_recipes::NodeCertFiles;
 
 const TOKEN: &str = "8d6bff1b2c0e4a7f93";
 const TAB: &str = "\u{E004}";
@@ -94,6 +100,28 @@ fn browser_dashboard_formats_commands_in_refusals() {
     page.wait_for("#refusals article code", "phalanx certs");
     let text = page.run("return document.getElementById('refusals').textContent");
     assert!(!text.to_string().contains('`'), "{text}");
+}
+
+#[ignore = "slow; run by `.ci/run book`"]
+#[test]
+fn browser_dashboard_describes_certificate_without_hosts() {
+    let Some(page) = BrowserPage::open() else {
+        return;
+    };
+    let fixture = BrokerFixture::new(1);
+    let certificate = TestCa::new("ours").issue_with(&CertificateParams::default());
+    let files = NodeCertFiles {
+        chain: fixture.directory().join("node.pem"),
+        key: fixture.directory().join("node.key"),
+        trusted: None,
+    };
+    fs::write(&files.chain, certificate.chain).unwrap();
+    fs::write(&files.key, certificate.key).unwrap();
+    let _broker = fixture.start(0, &BrokerSecurity::Tls(files));
+    visit(&page, &fixture);
+    page.wait_for("#certificates li", "signed by");
+    let text = page.run("return document.querySelector('#certificates li').lastChild.textContent");
+    assert_eq!(text, "signed by CN=ours");
 }
 
 #[ignore = "slow; run by `.ci/run book`"]
