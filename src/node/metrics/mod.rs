@@ -242,7 +242,9 @@ impl Node {
     /// Returns a collector to register with a [`prometheus::Registry`].
     ///
     /// Every metric gets a `member` label with this node's id, so several nodes can share a
-    /// registry. The collector doesn't keep the node running.
+    /// registry. The collector doesn't keep the node running. If you restart a node within its
+    /// process, unregister the old collector first, or registering the new one will fail with
+    /// [`AlreadyReg`](prometheus::Error::AlreadyReg).
     #[must_use]
     pub fn collector(&self) -> PrometheusCollector {
         PrometheusCollector::new(self)
