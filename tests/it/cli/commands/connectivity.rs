@@ -1,16 +1,20 @@
 //! Tests `phalanx doctor` and `phalanx certs check`, which ask a running cluster's members
 //! to test their connections to each other and to vet a certificate before it's deployed.
 
-use std::fs;
+use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
+use std::{fs, io};
 
 use phalanx_trust::{DevCertificates, DevNodeFiles, certificates_from_pem, certificates_to_pem};
 use serde_json::Value;
+use tokio::io::{AsyncReadExt, AsyncWriteExt, copy_bidirectional};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::runtime::Runtime;
 
 use crate::cli::fixture::{
     BrokerFixture, BrokerProcess, BrokerSecurity, alive, phalanx, request, wait_for_view,
 };
-use crate::support::now;
+use crate::support::{free_ports, now};
 use crate::tls::openssl_recipes::NodeCertFiles;
 
 /// Longer than any of these tests, so that no member is declared dead.
@@ -117,7 +121,8 @@ fn connectivity_check_passes_in_healthy_cluster() {
     }
 }
 
-/// The cluster uses two CAs, and one member stops trusting another's.
+/// The cluster uses two CAs, and one member stops trusting another's. Dials fail in both
+/// directions, but only the member that refuses the certificate should be blamed.
 #[test]
 fn connectivity_check_finds_member_missing_ca() {
     let fixture = BrokerFixture::new(3);
@@ -151,6 +156,103 @@ fn connectivity_check_finds_member_missing_ca() {
     assert_eq!(exit, Some(1));
     // The code is `BadSignature` because both CAs have the same name.
     assert_eq!(failures(&found), [("2", "1", "BadSignature")], "{found:#?}");
+}
+
+#[test]
+fn doctor_blames_address_leading_back_to_dialer() {
+    let fixture = BrokerFixture::new(2);
+    // Two members can't advertise the same address, so this one takes a detour.
+    let dialer = (Ipv4Addr::LOCALHOST, fixture.port(0));
+    let (_proxy, port) = spawn_server(move |mut stream| async move {
+        copy_bidirectional(&mut stream, &mut TcpStream::connect(dialer).await?).await?;
+        Ok(())
+    });
+    for security in [fixture.certificates(), vec![BrokerSecurity::Plain; 2]] {
+        assert_doctor_blames_address(&fixture, &security, port);
+    }
+}
+
+#[test]
+fn doctor_blames_address_of_another_program() {
+    const HTTP_ERROR: &[u8] = b"HTTP/1.1 400 Bad Request\r\n\r\n";
+    /// The `protocol_version` alert, as sent by a server that only speaks TLS 1.2.
+    const TLS_ALERT: &[u8] = &[21, 3, 3, 0, 2, 2, 70];
+    let fixture = BrokerFixture::new(2);
+    let (tls, plain) = (fixture.certificates(), vec![BrokerSecurity::Plain; 2]);
+    for (security, response) in [(&plain, HTTP_ERROR), (&tls, HTTP_ERROR), (&tls, TLS_ALERT)] {
+        let (_server, port) = spawn_server(move |mut stream| async move {
+            stream.write_all(response).await?;
+            // Closing with unread data would reset the connection.
+            stream.read_to_end(&mut Vec::new()).await?;
+            Ok(())
+        });
+        assert_doctor_blames_address(&fixture, security, port);
+    }
+}
+
+#[test]
+fn doctor_blames_address_of_another_cluster() {
+    let (fixture, other) = (BrokerFixture::new(2), BrokerFixture::new(1));
+    let (tls, plain) = (fixture.certificates(), vec![BrokerSecurity::Plain; 2]);
+    let renamed = Some(("ZEEBE_BROKER_CLUSTER_CLUSTERNAME", "other".to_owned()));
+    // Every stranger has the dialer's id, and some also differ in cluster name or TLS mode.
+    for (ours, theirs, name) in [
+        (&tls, &tls, None),
+        (&tls, &tls, renamed),
+        (&tls, &plain, None),
+        (&plain, &tls, None),
+    ] {
+        let mut variables = other.variables(0, &theirs[0], &[]);
+        variables.extend(name);
+        let stranger = other.start_with_env(0, &variables);
+        wait_for_view(&[&stranger], &alive([0]));
+        assert_doctor_blames_address(&fixture, ours, other.port(0));
+    }
+}
+
+/// Has broker 1 advertise `port`, and checks that `doctor` only reports the dial to broker 1.
+fn assert_doctor_blames_address(fixture: &BrokerFixture, security: &[BrokerSecurity], port: u16) {
+    let brokers = [(0, fixture.port(0)), (1, port)].map(|(id, port)| {
+        let mut variables = fixture.variables(id, &security[id], &[0]);
+        variables.extend([
+            (
+                "ZEEBE_BROKER_NETWORK_INTERNALAPI_ADVERTISEDPORT",
+                port.to_string(),
+            ),
+            // The dial-back would keep broker 1 from joining.
+            ("ZEEBE_BROKER_NETWORK_SECURITY_DIALBACK", "off".to_owned()),
+            (FAILURE_TIMEOUT.0, FAILURE_TIMEOUT.1.to_owned()),
+        ]);
+        fixture.start_with_env(id, &variables)
+    });
+    wait_for_view(&brokers.each_ref(), &alive(0..2));
+    let (found, exit) = run_json(fixture, &["doctor"]);
+    let [("0", "1", code)] = failures(&found)[..] else {
+        panic!("only the dial to broker 1 should fail: {found:#?}");
+    };
+    assert_ne!(
+        code, "Unreachable",
+        "something should answer at the address"
+    );
+    assert!(found.iter().all(|it| it["tested"] == true), "{found:#?}");
+    assert_eq!(exit, Some(1));
+}
+
+/// Serves connections on a free port until the returned runtime is dropped.
+fn spawn_server<F>(serve: impl Fn(TcpStream) -> F + Send + 'static) -> (Runtime, u16)
+where
+    F: Future<Output = io::Result<()>> + Send + 'static,
+{
+    let runtime = Runtime::new().unwrap();
+    let port = *free_ports(1).start();
+    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port));
+    let listener = runtime.block_on(listener).unwrap();
+    runtime.spawn(async move {
+        while let Ok((stream, _)) = listener.accept().await {
+            tokio::spawn(serve(stream));
+        }
+    });
+    (runtime, port)
 }
 
 #[test]
