@@ -78,6 +78,33 @@ fn rolling_restart_rolls_out_fix_for_unreachable_broker() {
 
 #[test]
 #[ignore = "slow; run by `.ci/run book`"]
+fn rolling_restart_finishes_in_cluster_too_large_for_doctor() {
+    Walkthrough::new(RESTART)
+        .start_gateways(130)
+        .paste("restart()")
+        .expect_output("at most 128 members")
+        .expect_alive(&[0, 1, 2])
+        .run();
+}
+
+#[test]
+#[ignore = "slow; run by `.ci/run book`"]
+fn rolling_restart_finishes_if_doctor_runs_out_of_time() {
+    Walkthrough::new(RESTART)
+        // Keep the paused gateways from being declared dead.
+        .shell("export ZEEBE_BROKER_CLUSTER_MEMBERSHIP_FAILURETIMEOUT=5m")
+        .paste("restart()")
+        // Broker 1 dials the gateways before broker 0, and twelve timeouts use up all of its time.
+        .start_gateways(12)
+        .shell("kill -STOP $(cat gateways.pid)")
+        .shell("restart 0")
+        .shell("phalanx doctor --admin :9610 || true")
+        .expect_output("1 -> 0: not tested")
+        .run();
+}
+
+#[test]
+#[ignore = "slow; run by `.ci/run book`"]
 fn tls_rollout_needs_every_key_and_broker() {
     Walkthrough::new(RESTART)
         .shell("mv nodes/node1.key .")
@@ -160,10 +187,28 @@ impl Walkthrough {
     }
 
     /// Like `paste`, but the commands may fail, and must print `error`.
-    fn paste_failing(mut self, marker: &str, error: &str) -> Self {
+    fn paste_failing(self, marker: &str, error: &str) -> Self {
         let block = self.block(marker);
-        self = self.shell(&format!("{{\n{block}\n}} || true"));
-        self.markdown += &format!("```console\n…\n…{error}…\n…\n```\n");
+        self.shell(&format!("{{\n{block}\n}} || true"))
+            .expect_output(error)
+    }
+
+    /// Adds gateways to the cluster, and lists their process ids in `gateways.pid`.
+    fn start_gateways(self, count: usize) -> Self {
+        // `nice` keeps a large cluster from starving other tests.
+        self.shell(&format!(
+            "for n in $(seq {count}); do
+               nice phalanx gateway --id app-$n --bind 127.0.0.1:0 --join 127.0.0.1:26502 \
+                 --management-port -1 2>> gateways.log &
+               echo $! >> gateways.pid
+             done
+             phalanx members --admin :9610 --until $(seq -s , -f app-%g=alive {count})"
+        ))
+    }
+
+    /// Checks that the previous step printed `text`.
+    fn expect_output(mut self, text: &str) -> Self {
+        self.markdown += &format!("```console\n…\n…{text}…\n…\n```\n");
         self
     }
 
