@@ -73,9 +73,14 @@ fn every_alert_is_documented_and_tested() {
                 "add `{key}` to {name} in alerts.yml"
             );
         }
-        assert_eq!(
-            tests.matches(&format!("alertname: {name}\n")).count(),
-            2,
+        let case = format!(r"alertname: {name}\n.*\n *exp_alerts:");
+        let expects = |alerts| {
+            Regex::new(&format!("{case}{alerts}"))
+                .unwrap()
+                .is_match(&tests)
+        };
+        assert!(
+            expects(r" \[\]") && expects(r"\n *- "),
             "alerts_test.yml should test {name} both inactive and firing"
         );
     }
