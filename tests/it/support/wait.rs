@@ -42,7 +42,7 @@ pub(crate) async fn with_timeout<T>(future: impl Future<Output = T>) -> T {
 }
 
 /// Waits until `condition` returns true.
-pub(crate) async fn until(condition: impl Fn() -> bool) {
+pub(crate) async fn until(mut condition: impl FnMut() -> bool) {
     with_timeout(async {
         while !condition() {
             tokio::time::sleep(POLL_INTERVAL).await;
