@@ -371,7 +371,10 @@ fn prometheus_scrapes_with_documented_config() {
     let adapted = snippet
         .replace("/etc/prometheus", &directory.display().to_string())
         .replace("15s", "1s")
+        // The alerts must keep working if a target label has the same name as one of ours.
+        .replace("- targets:", "- labels: {code: clash}\n        targets:")
         .replace("node-0.example.org:9600", &target);
+    assert!(adapted.contains("code: clash"), "{adapted}");
     let lines = adapted.lines().filter(|line| !line.contains("example.org"));
     let config = directory.join("prometheus.yml");
     fs::write(&config, lines.collect::<Vec<_>>().join("\n")).unwrap();
@@ -401,6 +404,9 @@ fn prometheus_scrapes_with_documented_config() {
             Err(body)
         }
     });
+    let query = "/api/v1/query?query=phalanx_problems%7Bcode%3D%22NotReady%22%7D";
+    let (_, body) = request(port, "GET", query).unwrap();
+    assert!(body.contains(r#""code":"NotReady""#), "{body}");
 }
 
 /// With two identity rules active, the list reveals which members' certificates only match the
