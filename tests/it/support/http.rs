@@ -1,7 +1,8 @@
-//! A minimal HTTP client for the management port.
+//! A minimal HTTP client for the management port, and a server that can stand in for that port.
 
-use std::io::{Read, Write};
-use std::net::{Ipv4Addr, TcpStream};
+use std::io::{self, BufRead, BufReader, Read, Write};
+use std::net::{Ipv4Addr, TcpListener, TcpStream};
+use std::thread;
 
 use super::TIMEOUT;
 
@@ -17,7 +18,7 @@ pub(crate) fn request_with(
     path: &str,
     headers: &str,
 ) -> Result<(String, String), String> {
-    let text = |error: std::io::Error| error.to_string();
+    let text = |error: io::Error| error.to_string();
     let mut stream = TcpStream::connect((Ipv4Addr::LOCALHOST, port)).map_err(text)?;
     stream.set_read_timeout(Some(TIMEOUT)).map_err(text)?;
     write!(stream, "{method} {path} HTTP/1.0\r\n{headers}\r\n").map_err(text)?;
@@ -27,4 +28,29 @@ pub(crate) fn request_with(
         .split_once("\r\n\r\n")
         .ok_or("malformed HTTP response")?;
     Ok((head.to_owned(), body.to_owned()))
+}
+
+/// Starts a server that uses `handler` to map each path to a status and body, and returns its
+/// address.
+pub(crate) fn serve(handler: impl Fn(&str) -> (u16, String) + Send + 'static) -> String {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = listener.local_addr().unwrap().to_string();
+    let respond = move |mut stream: TcpStream| -> io::Result<()> {
+        let lines = BufReader::new(&stream).lines().map_while(Result::ok);
+        let head: Vec<String> = lines.take_while(|line| !line.is_empty()).collect();
+        let path = head.first().and_then(|line| line.split(' ').nth(1));
+        let (status, body) = handler(path.unwrap_or_default());
+        let length = body.len();
+        write!(
+            stream,
+            "HTTP/1.1 {status} X\r\ncontent-length: {length}\r\n\r\n{body}"
+        )
+    };
+    thread::spawn(move || {
+        for stream in listener.incoming().flatten() {
+            // The command may exit without reading the response.
+            let _ = respond(stream);
+        }
+    });
+    address
 }

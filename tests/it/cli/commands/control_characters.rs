@@ -1,13 +1,12 @@
 //! Tests that a malicious admin server can't make the CLI print control characters.
 
-use std::io::{self, BufRead, BufReader, Write};
-use std::net::{TcpListener, TcpStream};
+use std::io::{BufRead, BufReader};
 use std::process::{Output, Stdio};
-use std::thread;
 
 use serde_json::{Value, json};
 
 use crate::cli::fixture::{BrokerFixture, BrokerSecurity, TIMEOUT, phalanx, request};
+use crate::support::http::serve;
 use crate::support::wait_until;
 
 const PAYLOAD: &str = "marker\u{1b}[2J\u{7}\r\u{7f}\u{9b}\u{202e}\u{2066}\nforged";
@@ -18,31 +17,6 @@ const COMMANDS: [&str; 5] = [
     "metadata",
     "metadata remove a",
 ];
-
-/// Starts a server that uses `handler` to map each path to a status and body, and returns its
-/// address.
-fn serve(handler: impl Fn(&str) -> (u16, String) + Send + 'static) -> String {
-    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let address = listener.local_addr().unwrap().to_string();
-    let respond = move |mut stream: TcpStream| -> io::Result<()> {
-        let lines = BufReader::new(&stream).lines().map_while(Result::ok);
-        let head: Vec<String> = lines.take_while(|line| !line.is_empty()).collect();
-        let path = head.first().and_then(|line| line.split(' ').nth(1));
-        let (status, body) = handler(path.unwrap_or_default());
-        let length = body.len();
-        write!(
-            stream,
-            "HTTP/1.1 {status} X\r\ncontent-length: {length}\r\n\r\n{body}"
-        )
-    };
-    thread::spawn(move || {
-        for stream in listener.incoming().flatten() {
-            // The command may exit without reading the response.
-            let _ = respond(stream);
-        }
-    });
-    address
-}
 
 /// Replaces the free-text fields in a real response with the payload.
 fn inject(value: &mut Value) {
