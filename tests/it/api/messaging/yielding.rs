@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::future::{join_all, select_all};
+use phalanx::http::host;
 use phalanx::simulation::for_each_seed;
 use phalanx::testing::wait_converged;
 use phalanx::{MessageError, MessagingConfig, Messenger};
@@ -19,6 +20,7 @@ use crate::support::node_tests;
 
 node_tests!(Simulated, [plaintext]:
     calls_on_stopped_node_yield,
+    calls_to_invalid_id_yield,
     fan_outs_to_nobody_yield,
     failing_metadata_changes_yield,
     sends_polled_before_leave_arrive,
@@ -55,7 +57,7 @@ async fn assert_failing_calls_yield(messenger: &Messenger, to: &str) {
     assert_yields("open_stream", open_stream).await;
 
     let client = messenger.http_client("http");
-    let uri = format!("http://{to}/");
+    let uri = format!("http://{}/", host(to));
     let get = async || client.get(uri.parse().unwrap()).await.is_err();
     assert_yields("HttpClient::get", get).await;
 
@@ -110,10 +112,14 @@ fn calls_to_paused_member_yield() {
     });
 }
 
+async fn calls_to_invalid_id_yield(fixture: NodeFixture) {
+    let node = fixture.start("1", None).await;
+    assert_failing_calls_yield(node.messenger(), "not a valid id").await;
+}
+
 async fn fan_outs_to_nobody_yield(fixture: NodeFixture) {
     let node = fixture.start("1", None).await;
     assert_failing_fan_outs_yield(node.messenger(), &[]).await;
-    assert_failing_fan_outs_yield(node.messenger(), &["not a valid id"]).await;
 }
 
 async fn failing_metadata_changes_yield(fixture: NodeFixture) {
