@@ -93,6 +93,17 @@ fn default_expectation_points_out_endless_fault() {
 }
 
 #[test]
+fn default_expectation_points_out_lost_contact_point() {
+    let timeline = "timeline: [{at: 5s, crash: n1}, {at: 10s, restart: {nodes: n2}}]";
+    let failure = failure_of(&format!("nodes: {{count: 3}}\n{timeline}")).unwrap();
+    assert!(failure.message.contains("`nodes.contacts`"), "{failure}");
+    let corrected = format!("nodes: {{count: 3, contacts: [n1, n3]}}\n{timeline}");
+    if let Some(failure) = failure_of(&corrected) {
+        panic!("{failure}");
+    }
+}
+
+#[test]
 fn missing_mapping_error_names_its_own_keys() {
     for (text, name, keys) in [
         ("nodes: 3", "nodes", "count, groups"),
