@@ -13,16 +13,27 @@ use phalanx_common::{Timestamp, UtcDateTime};
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum TlsWarning {
-    /// A trusted certificate has expired or isn't valid yet.
-    #[error("certificate {subject} in the {origin} is not valid now (valid until {}) and will not \
-        be trusted", UtcDateTime(*.not_after))]
-    AnchorNotValid {
+    /// A listed certificate has expired.
+    #[error("certificate {subject} in the {origin} expired at {} and is no longer trusted",
+        UtcDateTime(*.not_after))]
+    AnchorExpired {
         /// The certificate's subject.
         subject: String,
         /// Where the certificate was loaded from.
         origin: AnchorOrigin,
         /// The end of its validity period.
         not_after: Timestamp,
+    },
+    /// A listed certificate isn't valid yet, as when the next root is distributed early.
+    #[error("certificate {subject} in the {origin} is not valid yet; it will be trusted from {}, \
+        without a reload", UtcDateTime(*.not_before))]
+    AnchorNotYetValid {
+        /// The certificate's subject.
+        subject: String,
+        /// Where the certificate was loaded from.
+        origin: AnchorOrigin,
+        /// The start of its validity period.
+        not_before: Timestamp,
     },
     /// A listed CA escapes its issuer's name constraints, since paths end at the first listed CA.
     #[error(

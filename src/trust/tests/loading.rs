@@ -1,6 +1,8 @@
 //! Tests for loading certificates: which ones are presented, which are refused at startup, and how
 //! errors are reported.
 
+use std::time::Duration;
+
 use super::*;
 
 /// The chain file can be in any order and may list unrelated trusted certificates, which must not
@@ -149,8 +151,8 @@ fn expiring_and_expired_certificates_cause_warnings() {
         let warnings = load(&file, &pki.own_key.pem()).unwrap().1;
         warnings.iter().map(ToString::to_string).collect::<Vec<_>>()
     };
-    let anchor = "certificate CN=old in the chain file is not valid now (valid until \
-        2025-12-31T00:00:00Z) and will not be trusted";
+    let anchor = "certificate CN=old in the chain file expired at 2025-12-31T00:00:00Z and is no \
+        longer trusted";
     assert_eq!(warnings(&pki.own), [anchor]);
     assert_eq!(
         warnings(&expiring),
@@ -159,6 +161,27 @@ fn expiring_and_expired_certificates_cause_warnings() {
             anchor
         ]
     );
+}
+
+#[test]
+fn future_root_is_trusted_from_date_in_warning() {
+    let pki = TestPki::new(&CertBuilder::ca("root", "root"));
+    let next = TestPki::new(&CertBuilder::ca("next", "next").valid_from("260102000000Z"));
+    let file = chain_file(&[&pki.own, &pki.root, &next.root]);
+    let (context, warnings) = load(&file, &pki.own_key.pem()).unwrap();
+    assert_eq!(
+        warnings.iter().map(ToString::to_string).collect::<Vec<_>>(),
+        [
+            "certificate CN=next in the chain file is not valid yet; it will be trusted from \
+             2026-01-02T00:00:00Z, without a reload"
+        ]
+    );
+
+    assert_refused(&context, &[&next.own], "not-yet-valid");
+    let start = NOW + Duration::from_secs(24 * 60 * 60);
+    context
+        .verify_peer(&[next.own], PeerRole::Server, start)
+        .unwrap();
 }
 
 #[test]
