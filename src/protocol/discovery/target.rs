@@ -37,8 +37,8 @@ pub(crate) enum JoinReason {
     PreviousContact,
     /// The address is a member's current or last known address.
     LostMember(LostMember),
-    /// The address belongs to a live member, and our own address has changed.
-    AddressChange,
+    /// The address belongs to a live member, and we're rejoining as a new generation.
+    NewGeneration,
 }
 
 impl JoinReason {
