@@ -32,7 +32,7 @@ use std::time::Duration;
 
 use openraft::{Config, EmptyNode, SnapshotPolicy};
 use phalanx::options::Transport;
-use phalanx::{Credentials, Node};
+use phalanx::{Credentials, Node, StopReason};
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
@@ -170,7 +170,10 @@ async fn serve(options: &CliOptions<'_>) -> Result<(), BoxError> {
     // the voters.
     let stop_reason = node.leave(Duration::from_secs(5)).await;
     raft.shutdown().await?;
-    eprintln!("{stop_reason}");
+    match stop_reason {
+        StopReason::Left { .. } | StopReason::LeaveTimedOut { .. } => eprintln!("{stop_reason}"),
+        reason => return Err(reason.into()),
+    }
     // A blocked QUIC port only slows the store down, so it could otherwise go unnoticed.
     let metrics = node.metrics_text();
     for line in metrics.lines().filter(|it| it.starts_with("phalanx_quic_")) {
