@@ -20,3 +20,5 @@ pub(crate) mod revocation;
 mod rolling_restart;
 mod serialization;
 mod sharding;
+#[cfg(unix)]
+mod shutdown;

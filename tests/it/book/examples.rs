@@ -10,13 +10,14 @@ use super::page::pages;
 use crate::support::{ChildProcess, TIMEOUT, cargo};
 
 /// The files that the book quotes, besides the single-file examples.
-const QUOTED_FILES: [&str; 6] = [
+const QUOTED_FILES: [&str; 7] = [
     "examples/replicated_kv/src/leader_job.rs",
     "src/simulation/tests/api/shard_leases.rs",
     "tests/it/api/chaos_tutorial/cache.rs",
     "tests/it/api/chaos_tutorial/mod.rs",
     "tests/it/api/config.rs",
     "tests/it/api/sharding.rs",
+    "tests/it/api/shutdown/recipes.rs",
 ];
 
 fn example_files() -> impl Iterator<Item = PathBuf> {
@@ -82,7 +83,7 @@ fn quoted_between<'a>(text: &'a str, start: &str, end: char) -> Vec<&'a str> {
 #[ignore = "slow; run by `.ci/run examples`"]
 fn examples_print_documented_output() {
     let directory = TempDir::new().unwrap();
-    let tested_separately = ["embed", "follow", "metrics"];
+    let tested_separately = ["embed", "follow", "metrics", "service"];
     for name in example_names().filter(|name| !tested_separately.contains(&name.as_str())) {
         let mut expected = documented_output(&name).unwrap_or_else(|| {
             panic!("show `cargo run --example {name}` and its output in the book")
