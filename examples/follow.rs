@@ -1,4 +1,5 @@
-//! Joins a cluster and prints members as they come and go. Leaves on Ctrl-C or SIGTERM.
+//! Joins a cluster and prints members as they come and go. For a real service, start from
+//! `service.rs` instead.
 
 use phalanx::{Credentials, MemberChange, Node};
 
@@ -21,8 +22,6 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
             leaving.leave(std::time::Duration::from_secs(5)).await;
         }
     });
-    #[cfg(unix)]
-    leave_on_sigterm(node.clone())?;
     node.ready().await?;
     if node.live().len() == 1 {
         eprintln!("found no other member at {contact} yet");
@@ -37,19 +36,5 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
         }
     }
     println!("stopped: {}", node.stopped().await);
-    Ok(())
-}
-
-/// Leaves the cluster on SIGTERM, the signal that Docker, systemd and Kubernetes use to stop a
-/// process.
-#[cfg(unix)]
-fn leave_on_sigterm(node: Node) -> std::io::Result<()> {
-    use tokio::signal::unix::{SignalKind, signal};
-
-    let mut terminate = signal(SignalKind::terminate())?;
-    tokio::spawn(async move {
-        terminate.recv().await;
-        node.leave(std::time::Duration::from_secs(5)).await;
-    });
     Ok(())
 }

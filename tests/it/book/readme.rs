@@ -30,12 +30,7 @@ fn start_broker(id: u16, contact: u16, dir: &Path) -> ChildProcess {
 
 #[test]
 fn readme_program_follows_the_brokers() {
-    // The README only handles Ctrl-C.
     let code = read_between("examples/follow.rs", "\n\n", "\n}\n") + "\n}\n";
-    let code = code.replace(
-        "    #[cfg(unix)]\n    leave_on_sigterm(node.clone())?;\n",
-        "",
-    );
     assert!(
         read_between(README, "```rust\n", "```") == code,
         "the program in {README} differs from examples/follow.rs; make the same change in both"
