@@ -1,5 +1,5 @@
-//! A complete service that leaves the cluster however it ends, and only exits with 0 if nothing
-//! failed. Copy it and put your own work in `serve`.
+//! A complete service that leaves the cluster before exiting, and reports any failure in its exit
+//! code. To use it, enable tokio's `signal` feature, add `tracing-subscriber` and replace `serve`.
 
 use std::io::{self, Write};
 use std::time::Duration;
@@ -10,7 +10,11 @@ type BoxError = Box<dyn std::error::Error + Send + Sync>;
 
 #[tokio::main]
 async fn main() -> Result<(), BoxError> {
-    tracing_subscriber::fmt().with_writer(io::stderr).init();
+    // Reporting a failed write on a closed stderr would panic, which stops the node.
+    tracing_subscriber::fmt()
+        .with_writer(io::stderr)
+        .log_internal_errors(false)
+        .init();
     let args: Vec<String> = std::env::args().collect();
     let [_, id, address, contacts @ ..] = &args[..] else {
         return Err("usage: service ID ADDRESS CONTACT...".into());
@@ -42,8 +46,12 @@ pub(crate) async fn run(
     }
 }
 
-/// Does the service's work. If a call fails because the node is leaving or has stopped, return `Ok`
-/// and let `run` decide whether that was a failure.
+/// Does the service's work.
+///
+/// To shut down, return instead of calling `leave`. If a call fails because the node is leaving or
+/// has stopped, return `Ok` and let `run` decide whether that was a failure.
+///
+/// This future is dropped before the leave, so keep message handlers' guards in `main`.
 async fn serve(node: &Node) -> Result<(), BoxError> {
     writeln!(io::stdout(), "listening on {}", node.addr())?;
     if node.ready().await.is_err() {

@@ -6,6 +6,7 @@ mod recipes;
 use std::net::{SocketAddr, TcpListener};
 use std::path::Path;
 use std::process::Command;
+use std::time::Duration;
 use std::{env, fs, future};
 
 use phalanx::{Credentials, LiveView, MemberState, Node, NodeBuilder, StopReason};
@@ -13,6 +14,7 @@ use phalanx_test_support::{child_test, is_child_test, isolated_command};
 use phalanx_trust::DevCertificates;
 use tempfile::TempDir;
 use tokio::runtime::{Handle, Runtime};
+use tokio::task::spawn_blocking;
 
 use crate::support::{ChildProcess, TIMEOUT, cargo, now, wait_until, with_timeout};
 use recipes::Outcome;
@@ -84,6 +86,14 @@ fn service(contact: SocketAddr) -> Command {
     command
 }
 
+/// Returns a command that runs `script` with `command` as its arguments.
+fn in_shell(script: &str, command: &Command) -> Command {
+    let mut shell = isolated_command("sh");
+    shell.args(["-c", script, "sh"]);
+    shell.arg(command.get_program()).args(command.get_args());
+    shell
+}
+
 fn wait_for_stdout(process: &ChildProcess, text: &str) {
     wait_until(&format!("the process prints `{text}`"), TIMEOUT, || {
         let output = String::from_utf8(process.stdout()).unwrap();
@@ -130,14 +140,22 @@ fn service_succeeds_on_signal_during_join() {
 fn service_leaves_before_reporting_failed_work() {
     let cluster = Cluster::new();
     let script = r#"mkfifo pipe; (head -n 2 <pipe; echo closed) & exec "$@" >pipe"#;
-    let service = service(cluster.peer.addr());
-    let mut shell = isolated_command("sh");
-    shell.args(["-c", script, "sh"]).arg(service.get_program());
-    let mut process = cluster.join(shell.args(service.get_args()));
+    let mut process = cluster.join(&mut in_shell(script, &service(cluster.peer.addr())));
     wait_for_stdout(&process, "closed");
     let _next = cluster.start_member("next");
     assert_fails_with(&mut process, "BrokenPipe");
     assert!(process.stderr().contains("left the cluster"));
+    cluster.assert_peer_sees_leave();
+}
+
+/// In a pipeline such as `service 2>&1 | tee log`, Ctrl-C kills the reader before the node leaves.
+#[test]
+fn service_survives_closed_log_pipe() {
+    let cluster = Cluster::new();
+    let script = r#"mkfifo pipe; true <pipe & exec "$@" 2>pipe"#;
+    let mut process = cluster.join(&mut in_shell(script, &service(cluster.peer.addr())));
+    process.signal("INT");
+    assert_eq!(process.wait(TIMEOUT).code(), Some(0));
     cluster.assert_peer_sees_leave();
 }
 
@@ -231,6 +249,9 @@ fn recipe(contact: SocketAddr) -> Command {
 
 /// Stands in for `serve`, and ends as the peer's metadata tells it to.
 async fn work(node: &Node) -> Outcome {
+    // The application's runtime can't shut down until this task sees the node stop.
+    let watched = node.clone();
+    spawn_blocking(move || Handle::current().block_on(watched.stopped()));
     node.ready().await?;
     println!("live members: {}", node.live().len());
     let has_ending = |live: &LiveView, ending| !live.with("ending", ending).is_empty();
@@ -239,7 +260,11 @@ async fn work(node: &Node) -> Outcome {
         Ok(_) = ended("return") => return Ok(()),
         Ok(_) = ended("error") => return Err("the work failed".into()),
         Ok(_) = ended("panic") => panic!("the work panicked"),
-        Ok(_) = ended("leave") => drop(node.leave(TIMEOUT).await),
+        Ok(_) = ended("leave") => {
+            // A leave that times out before the peer confirms this update isn't a failure either.
+            node.set_metadata("state", "leaving").await?;
+            node.leave(Duration::ZERO).await;
+        }
         else => {}
     }
     // The process must exit even if its work ignores the stop.

@@ -16,12 +16,13 @@ pub(super) fn separate_runtime(
     builder: NodeBuilder,
     serve: impl AsyncFnOnce(&Node) -> Outcome,
 ) -> Outcome {
+    let app = tokio::runtime::Runtime::new()?; // Must be dropped last.
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(1)
         .enable_all()
         .build()?;
     let node = runtime.block_on(builder.start())?;
-    tokio::runtime::Runtime::new()?.block_on(run(&node, serve(&node)))
+    app.block_on(run(&node, serve(&node)))
 }
 
 pub(super) fn synchronous(builder: NodeBuilder, serve: fn(&Node) -> Outcome) -> Outcome {
@@ -30,6 +31,6 @@ pub(super) fn synchronous(builder: NodeBuilder, serve: fn(&Node) -> Outcome) -> 
     let handle = node.clone();
     let work = runtime.spawn_blocking(move || serve(&handle));
     let result = runtime.block_on(run(&node, async { work.await? }));
-    runtime.shutdown_background(); // Don't wait for `serve`.
+    runtime.shutdown_background(); // Abandon `serve`, even mid-write.
     result
 }
