@@ -66,7 +66,9 @@ impl Cluster {
     fn assert_peer_sees_leave(&self) {
         let state = wait_until("the peer sees the member go", TIMEOUT, || {
             let state = self.peer.member(ID).map(|member| member.state());
-            state.filter(|it| !it.is_live()).ok_or(format!("{state:?}"))
+            state
+                .filter(|it| !it.is_live())
+                .ok_or_else(|| format!("{state:?}"))
         });
         assert_eq!(state, MemberState::Left);
     }
@@ -168,7 +170,7 @@ fn service_fails_when_replaced() {
     wait_until("the replacement joins", TIMEOUT, || {
         let addr = cluster.peer.member(ID).map(|member| member.addr());
         let has_joined = addr == Some(replacement.addr());
-        has_joined.then_some(()).ok_or(format!("{addr:?}"))
+        has_joined.then_some(()).ok_or_else(|| format!("{addr:?}"))
     });
     process.signal("CONT");
     assert_fails_with(&mut process, StopReason::Replaced.remedy().unwrap());
