@@ -54,8 +54,7 @@ def scale_up(brokers):
 
 def renewed_secret(brokers):
     brokers.write_secret()
-    # Modifying a pod makes the kubelet refresh its volumes immediately.
-    brokers.kubectl("annotate", "pods", "--all", f"renewed={time.time()}", "--overwrite")
+    brokers.refresh_volumes()
 
     def all_present_new_certificate():
         for name, pod in brokers.pods().items():
@@ -108,6 +107,48 @@ def wrong_contact_point(brokers):
     brokers.wait_until_formed()
 
 
+def leaked_secrets(brokers):
+    """Follows the guide's steps after a leak, against a thief who has read both Secrets and has joined."""
+    leaked = brokers.ca
+    shared, forged = brokers.certificate, brokers.issue_certificate()
+    # cert-manager keeps the CA's name when it replaces the key.
+    brokers.create_ca()
+    # One intruder trusts the new CA in order to stay connected, while the other objects to it.
+    brokers.start_intruder("7", shared, [leaked, brokers.ca])
+    brokers.start_intruder("8", forged, [leaked])
+    names = list(brokers.pods())
+    for name in names:
+        brokers.phalanx(name, "members", "--until", "7=alive,8=alive")
+
+    def reload_all(*options):
+        for name in names:
+            brokers.phalanx(name, "certs", "reload", *options)
+
+    brokers.write_secret()
+    brokers.wait_for_file("/certificates/tls.crt", (brokers.certificate / "node0.pem").read_text())
+    reload_all()
+    revoked = run(brokers.binary, "certs", "revoke", leaked)
+    brokers.kubectl("patch", "configmap/phalanx-revoked", "--patch", json.dumps({"data": {"revoked.txt": revoked}}))
+    brokers.wait_for_file("/revoked/revoked.txt", revoked)
+    reload_all()
+    reload_all("--no-overlap")
+    brokers.wait_until_formed()
+
+    # The thief tries to take the id of the first pod to stop, which would halt the rollout.
+    attempts = {str(brokers.size - 1): shared, "9": forged}
+    for member, certificate in attempts.items():
+        brokers.start_intruder(member, certificate, [leaked, brokers.ca])
+
+    def are_refused():
+        for member in attempts:
+            log = brokers.kubectl("logs", f"intruder-{member}")
+            assert "BadSignature" in log, f"intruder {member}'s certificate should have been refused: {log}"
+
+    wait_until("the brokers to refuse both stolen keys", are_refused)
+    rolling_restart(brokers)
+    brokers.kubectl("delete", "pods,secrets", "--selector", "app=intruder")
+
+
 def frozen_pod(brokers):
     brokers.cluster.freeze_newest_broker()
 
@@ -120,7 +161,7 @@ def frozen_pod(brokers):
 
 # Ordinary operations must not log any warnings, which also rules out deaths and losing the majority.
 ORDINARY = [rolling_restart, deleted_pod, scale_up, renewed_secret, scale_down, pod_dns_names]
-FAULTS = [wrong_contact_point, frozen_pod]
+FAULTS = [wrong_contact_point, leaked_secrets, frozen_pod]
 
 
 def main():
@@ -191,6 +232,8 @@ class Brokers:
         self.namespace = f"phalanx-test-{secrets.token_hex(4)}"
         self.command = [*cluster.kubectl, "--namespace", self.namespace]
         self.size = 3
+        self.ca = None
+        self.certificate = None
         self.followers = {}
         self.reported = set()
 
@@ -207,29 +250,68 @@ class Brokers:
     def kubectl(self, *arguments, **options):
         return run(*self.command, *arguments, **options)
 
+    def phalanx(self, pod, *arguments):
+        return self.kubectl("exec", pod, "--", "phalanx", *arguments)
+
     def deploy(self, image):
         """Deploys the brokers by following the guide's steps for clusters without cert-manager."""
         self.kubectl("label", "namespace", self.namespace, "pod-security.kubernetes.io/enforce=restricted")
         wait_until("the default service account", lambda: self.kubectl("get", "serviceaccount/default"))
-        run(self.binary, "certs", "ca", WORK / "keys/ca")
+        self.create_ca()
         self.write_secret()
         self.kubectl("create", "configmap", "phalanx-revoked", "--from-literal=revoked.txt=# Revoked keys")
         manifest = MANIFEST.read_text().split("# A CA for this cluster alone")[0]
         self.kubectl("apply", "-f", "-", input=manifest.replace("image: phalanx:0.1.0", f"image: {image}"))
         self.wait_until_formed()
 
+    def create_ca(self):
+        self.ca = WORK / "keys" / secrets.token_hex(4) / "ca.pem"
+        run(self.binary, "certs", "ca", self.ca.parent, "--name", "phalanx-authority")
+
+    def issue_certificate(self):
+        """Issues a certificate with a fresh key, and returns the directory that contains both."""
+        keys = WORK / "keys" / secrets.token_hex(4)
+        run(self.binary, "certs", "node", keys, "--ca", self.ca, "--id", "0", "--cn", "phalanx", "--settings", "none")
+        return keys
+
     def write_secret(self):
-        """Issues a certificate with a fresh key and stores both in the Secret."""
-        keys, ca = WORK / "keys" / secrets.token_hex(4), WORK / "keys/ca/ca.pem"
-        run(self.binary, "certs", "node", keys, "--ca", ca, "--id", "0", "--cn", "phalanx", "--settings", "none")
-        files = {"tls.crt": keys / "node0.pem", "tls.key": keys / "node0.key", "ca.crt": ca}
-        secret = {
-            "apiVersion": "v1",
-            "kind": "Secret",
-            "metadata": {"name": "phalanx-certificates"},
-            "stringData": {name: path.read_text() for name, path in files.items()},
+        """Gives the brokers a new certificate and key."""
+        self.certificate = self.issue_certificate()
+        self.apply_secret({"name": "phalanx-certificates"}, self.certificate, [self.ca])
+
+    def apply_secret(self, metadata, certificate, cas):
+        files = {
+            "tls.crt": (certificate / "node0.pem").read_text(),
+            "tls.key": (certificate / "node0.key").read_text(),
+            "ca.crt": "".join(ca.read_text() for ca in cas),
         }
+        secret = {"apiVersion": "v1", "kind": "Secret", "metadata": metadata, "stringData": files}
         self.kubectl("apply", "-f", "-", input=json.dumps(secret))
+
+    def refresh_volumes(self):
+        # Modifying a pod makes the kubelet refresh its volumes immediately.
+        self.kubectl("annotate", "pods", "--all", f"refreshed={time.time()}", "--overwrite")
+
+    def wait_for_file(self, path, content):
+        def is_delivered():
+            self.refresh_volumes()
+            for name in self.pods():
+                assert self.kubectl("exec", name, "--", "cat", path) == content, f"{name} has the old file"
+
+        wait_until(f"the kubelet to update {path}", is_delivered)
+
+    def start_intruder(self, member, certificate, cas):
+        """Starts a copy of a broker's pod that trusts `cas`, revokes nothing and keeps trying to join as `member`."""
+        name = f"intruder-{member}"
+        metadata = {"name": name, "labels": {"app": "intruder", "apps.kubernetes.io/pod-index": member}}
+        self.apply_secret(metadata, certificate, cas)
+        spec = json.loads(self.kubectl("get", "statefulset/phalanx", "-o", "json"))["spec"]["template"]["spec"]
+        spec["volumes"][0]["secret"]["secretName"] = name
+        broker = spec["containers"][0]
+        broker["env"] = [it for it in broker["env"] if "REVOKED" not in it["name"]]
+        broker["env"].append({"name": "ZEEBE_BROKER_CLUSTER_JOINRETRYREFUSED", "value": "true"})
+        pod = {"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec}
+        self.kubectl("apply", "-f", "-", input=json.dumps(pod))
 
     def patch(self, variables, **spec):
         """Updates the StatefulSet's environment variables and spec fields in a single patch."""
@@ -244,7 +326,7 @@ class Brokers:
 
     def pods(self):
         """Returns the pods by name, and starts saving each new container's log before it's lost with the pod."""
-        pods = json.loads(self.kubectl("get", "pods", "-o", "json"))["items"]
+        pods = json.loads(self.kubectl("get", "pods", "--selector", "app=phalanx", "-o", "json"))["items"]
         for pod in pods:
             path = self.log_path(pod)
             if path not in self.followers and "running" in container(pod).get("state", {}):
@@ -270,7 +352,7 @@ class Brokers:
                 assert revision == status["updateRevision"] and is_ready(pod), f"{name} is outdated or not ready"
             expected = {name.split("-")[-1]: pod["status"]["podIP"] for name, pod in pods.items()}
             for name, pod in pods.items():
-                members = json.loads(self.kubectl("exec", name, "--", "phalanx", "members", "--format", "json"))
+                members = json.loads(self.phalanx(name, "members", "--format", "json"))
                 alive = [member for member in members if member["state"] == "alive"]
                 seen = {member["id"]: member["address"].rsplit(":", 1)[0].strip("[]") for member in alive}
                 assert seen == expected, f"{name} sees {seen} instead of {expected}"
