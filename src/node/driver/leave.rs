@@ -40,7 +40,7 @@ const ANNOUNCE_TIMEOUT_MIN: Duration = Duration::from_millis(500);
 /// Tracks a leave in progress, and whether it timed out.
 #[derive(Default)]
 pub(super) struct LeaveProgress {
-    has_begun: bool,
+    pub(super) has_begun: bool,
     /// `Some` while a leave is waiting to be announced.
     deadline: Option<Timestamp>,
     /// The newest version of this node's metadata that the leave doesn't have to wait for.
