@@ -8,6 +8,7 @@ mod failed_steps;
 mod kubernetes;
 mod leaked_ca;
 mod links;
+mod mutual_tls;
 mod page;
 mod quickstart;
 mod readme;
