@@ -1,6 +1,7 @@
 //! Checks the part of the Kubernetes guide that doesn't need a cluster.
 
-use phalanx_test_support::{isolated_command, read_between};
+use phalanx_test_support::{isolated_command, read_between, read_file};
+use serde_json::{Value, json};
 
 use crate::cli::fixture::run;
 
@@ -20,6 +21,40 @@ fn voters_prefer_separate_zones() {
     let rule = read_between(manifest, "topology.kubernetes.io/zone", "securityContext");
     assert!(rule.contains("whenUnsatisfiable: ScheduleAnyway"), "{rule}");
     assert!(rule.contains("labelSelector: *voters"), "{rule}");
+}
+
+/// A policy with the wrong labels protects nothing, and one with the wrong ports cuts brokers off.
+#[test]
+fn network_policy_matches_pod_labels_and_ports() {
+    let spec = |file: &str, kind: &str| {
+        let yaml = read_file(format!("docs/deploy/kubernetes/{file}"));
+        let objects: Vec<Value> = serde_saphyr::from_multiple(&yaml).unwrap();
+        objects.iter().find(|it| it["kind"] == kind).unwrap()["spec"].clone()
+    };
+    let pod = &spec("phalanx.yaml", "StatefulSet")["template"];
+    let policy = spec("network-policy.yaml", "NetworkPolicy");
+    let [members, prometheus] = &policy["ingress"].as_array().unwrap()[..] else {
+        panic!("the policy should have one rule for members and one for Prometheus");
+    };
+
+    assert_eq!(policy["policyTypes"], json!(["Ingress"]));
+    assert!(prometheus["from"][0]["namespaceSelector"].is_object());
+
+    let brokers = json!({"matchLabels": pod["metadata"]["labels"]});
+    assert_eq!(policy["podSelector"], brokers);
+    assert_eq!(members["from"], json!([{"podSelector": brokers}]));
+
+    let (mut cluster_ports, mut metrics_ports) = (Vec::new(), Vec::new());
+    for port in pod["spec"]["containers"][0]["ports"].as_array().unwrap() {
+        let allowed = json!({"port": port["containerPort"], "protocol": port["protocol"]});
+        if port["name"] == "metrics" {
+            metrics_ports.push(allowed);
+        } else {
+            cluster_ports.push(allowed);
+        }
+    }
+    assert_eq!(members["ports"], json!(cluster_ports));
+    assert_eq!(prometheus["ports"], json!(metrics_ports));
 }
 
 #[test]

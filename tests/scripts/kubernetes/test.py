@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Tests docs/deploy/kubernetes/phalanx.yaml on a real Kubernetes cluster.
+"""Tests the manifests in docs/deploy/kubernetes on a real Kubernetes cluster.
 
     tests/scripts/kubernetes/test.py target/dist/phalanx [SCENARIO...]
 
@@ -31,6 +31,7 @@ from cluster import LocalCluster, NamedCluster, Unavailable, run, wait_until
 
 WORK = containers.ROOT / "target/kubernetes"
 MANIFEST = containers.ROOT / "docs/deploy/kubernetes/phalanx.yaml"
+POLICY = containers.ROOT / "docs/deploy/kubernetes/network-policy.yaml"
 SANDBOX_IMAGE = "localhost/phalanx-sandbox:test"
 SIZE = "ZEEBE_BROKER_CLUSTER_CLUSTERSIZE"
 CONTACTS = "ZEEBE_BROKER_CLUSTER_INITIALCONTACTPOINTS"
@@ -109,6 +110,8 @@ def wrong_contact_point(brokers):
 
 def leaked_secrets(brokers):
     """Follows the guide's steps after a leak, against a thief who has read both Secrets and has joined."""
+    # If the cluster enforces the policy, the intruders couldn't reach the brokers at all.
+    brokers.kubectl("delete", "-f", POLICY, "--ignore-not-found")
     leaked = brokers.ca
     shared, forged = brokers.certificate, brokers.issue_certificate()
     # cert-manager keeps the CA's name when it replaces the key.
@@ -262,6 +265,8 @@ class Brokers:
         self.kubectl("create", "configmap", "phalanx-revoked", "--from-literal=revoked.txt=# Revoked keys")
         manifest = MANIFEST.read_text().split("# A CA for this cluster alone")[0]
         self.kubectl("apply", "-f", "-", input=manifest.replace("image: phalanx:0.1.0", f"image: {image}"))
+        # The local cluster validates the policy, but its network plugin doesn't enforce it.
+        self.kubectl("apply", "-f", POLICY)
         self.wait_until_formed()
 
     def create_ca(self):
