@@ -112,6 +112,24 @@ fn hostname_check_can_be_off_optional_or_required() {
     }
 }
 
+/// The peer chooses its advertised host, and the error ends up in the log.
+#[test]
+fn host_mismatch_escapes_peer_host() {
+    let pki = TestPki::new(&CertBuilder::ca("root", "root"));
+    let verifier = pki.verifier_with_rules(PeerIdentityConfig {
+        hostname_verification: HostnameVerification::Require,
+        ..PeerIdentityConfig::default()
+    });
+    let peer = peer(&pki, "node-1", Some(dns_name("node-1")));
+    let claims = PeerClaims {
+        member_id: Some("1"),
+        hosts: &["a\n\u{9b}\u{202e}b".to_owned()],
+    };
+    let verdict = verifier.verify_claims(peer.chain(), PeerRole::Server, &claims, NOW);
+    let text = verdict.unwrap_err().to_string();
+    assert!(text.contains(r"as a\n\u{9b}\u{202e}b,"), "{text:?}");
+}
+
 /// The names must also be escaped so that they can't break a log line.
 #[test]
 fn identity_mismatch_shows_expected_and_actual_names() {
