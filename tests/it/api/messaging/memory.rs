@@ -42,6 +42,8 @@ async fn full_connection_buffers_at_most_100_mib(fixture: NodeFixture) {
         async {}
     });
 
+    // On a fast network, windows don't grow until 100 ms after the call that connected the nodes.
+    sleep(Duration::from_secs(1)).await;
     let buffered = Arc::new(AtomicUsize::new(0));
     let mut readers = JoinSet::new();
     for _ in 0..options.streams_max.get() {
