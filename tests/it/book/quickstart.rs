@@ -93,7 +93,8 @@ fn examples_build_with_documented_dependencies() {
         let mut check = vec!["check", "--quiet", "--target-dir", target];
         check.extend(["--manifest-path", manifest.to_str().unwrap()]);
         check.extend(packages.iter().flat_map(|name| ["--package", name]));
-        cargo::run(&check);
+        // The book's default features can pull in crates that our own build never downloads.
+        cargo::run_online(&check);
     }
 }
 

@@ -11,8 +11,13 @@ use serde_json::Value;
 /// Unlike every other child process, Cargo inherits the environment. It would rebuild everything if
 /// variables such as `RUSTFLAGS` or `CARGO_TARGET_DIR` went missing.
 pub(crate) fn run(args: &[&str]) -> String {
+    run_online(&[&["--offline"], args].concat())
+}
+
+/// Like [`run`], but lets Cargo download crates.
+pub(crate) fn run_online(args: &[&str]) -> String {
     let mut cargo = Command::new(env!("CARGO"));
-    cargo.current_dir(repository()).arg("--offline").args(args);
+    cargo.current_dir(repository()).args(args);
     let output = cargo.output().unwrap();
     let log = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success(), "{cargo:?} failed: {log}");
