@@ -1,12 +1,13 @@
 use std::path::Path;
+use std::time::Duration;
 
 use super::*;
-use crate::NodeId;
 use crate::engine::input::NodeInput;
 use crate::engine::world::SimWorld;
 use crate::tests::fault_injection::{
     FaultHook, change_metadata_forever, drop_acks, drop_tcp_probes, hide_accusations,
 };
+use crate::{Invariant, NodeId};
 use phalanx_protocol::MembershipOutput;
 use phalanx_test_support::seeds;
 

@@ -11,13 +11,15 @@ use super::expand::{expand_fault, start_each, undo_action};
 use super::planned_fault::PlannedFault;
 use crate::model::nodes::list_names;
 use crate::model::rng::SimRng;
-use crate::scenario::SETTLE_TIME_MAX;
 use crate::scenario::spec::chaos::FaultMix;
 use crate::scenario::spec::fault::{FaultSpec, RestartSpec, RollingRestartSpec};
 use crate::scenario::spec::scenario::Scenario;
 use crate::scenario::spec::selector::{NodeSelector, NodeTable, node_number};
 use crate::scenario::spec::timeline::{TimeRef, TimelineEntry};
 use crate::{NodeId, NodeSet};
+
+/// Caps the waits that are derived from a scenario's timers.
+pub(crate) const SETTLE_TIME_MAX: Duration = Duration::from_secs(86_400);
 
 /// The steps to perform during a run.
 #[derive(Clone, Debug)]

@@ -7,10 +7,10 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
 use serde_saphyr::{Location, Spanned};
 
+use super::error::ScenarioLineError;
 use super::fault::FaultSpec;
 use super::scenario::Scenario;
 use super::selector::{NodeSpec, NodeTable, node_number};
-use super::validate::ScenarioLineError;
 use crate::NodeId;
 use crate::model::rng::SimRng;
 use crate::scenario::ScenarioCase;

@@ -11,7 +11,7 @@ use serde::de::{DeserializeSeed, Error as _, IntoDeserializer, MapAccess, Visito
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_saphyr::Spanned;
 
-use crate::scenario::FOR_HINT;
+use super::explain::FOR_HINT;
 
 /// One fault or condition, with the keys that say when it applies.
 #[derive(Clone, Debug, Serialize)]

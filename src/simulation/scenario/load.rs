@@ -1,0 +1,242 @@
+//! Loads a scenario, fills in its defaults and pairs it with a seed.
+
+use std::fmt;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use serde::Serialize;
+
+use super::execution::plan::{FaultSpan, RunPlan, SETTLE_TIME_MAX};
+use super::spec::error::{ScenarioError, invalid};
+use super::spec::expectations::Expectations;
+use super::spec::fault::FaultSpec;
+use super::spec::read::{TIMELINE_NAME, parse_scenario};
+use super::spec::scenario::{NetworkSpec, NodesSpec, Scenario, ScenarioCost};
+use super::spec::selector::NodeTable;
+use super::spec::timeline::TimelineEntry;
+use super::spec::units::DurationSpec;
+use super::spec::validate;
+use phalanx_config::MembershipSetting;
+use phalanx_config::source::read_text;
+use phalanx_gossip::swim::SwimConfig;
+
+/// A parsed and validated scenario.
+#[derive(Clone, Debug)]
+pub struct LoadedScenario {
+    /// The path to the scenario file.
+    pub file: PathBuf,
+    /// The file's parsed contents.
+    pub scenario: Scenario,
+    /// Whether the nodes use TLS, once all their settings are applied.
+    pub tls: TlsUsage,
+    pub(super) node_table: NodeTable,
+    recovery_time: Duration,
+}
+
+/// Whether a scenario's nodes use TLS.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub enum TlsUsage {
+    /// Every node uses TLS throughout.
+    On,
+    /// No node ever uses TLS.
+    Off,
+    /// The mode differs between nodes, or changes with a restart.
+    Mixed,
+}
+
+impl fmt::Display for TlsUsage {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::On => "TLS",
+            Self::Off => "plaintext",
+            Self::Mixed => "TLS and plaintext",
+        })
+    }
+}
+
+/// A scenario paired with a seed, which together fully determine a run.
+#[derive(Clone, Debug)]
+pub struct ScenarioCase {
+    /// The path to the scenario file.
+    pub file: PathBuf,
+    /// The cluster, its faults and the expectations.
+    pub scenario: Scenario,
+    /// The seed for all of the run's random choices.
+    pub seed: u64,
+    /// The steps to perform.
+    pub plan: RunPlan,
+    pub(super) node_table: NodeTable,
+    pub(super) recovery_time: Duration,
+}
+
+impl ScenarioCase {
+    /// Returns the number of nodes.
+    #[must_use]
+    pub fn nodes_len(&self) -> usize {
+        self.node_table.len() as usize
+    }
+
+    /// Returns the node faults to show in a report. Network faults aren't included, since the
+    /// report reads them from the transcript.
+    #[must_use]
+    pub fn fault_spans(&self) -> Vec<FaultSpan> {
+        self.plan.fault_spans.clone()
+    }
+}
+
+impl LoadedScenario {
+    /// Reads and validates a scenario file.
+    ///
+    /// # Errors
+    ///
+    /// Returns a [`ScenarioError`] describing the first problem found.
+    pub fn load(file: &Path) -> Result<Self, ScenarioError> {
+        Self::load_with(file, &[])
+    }
+
+    /// Like [`LoadedScenario::load`], but `settings` override the scenario's on every node.
+    #[doc(hidden)]
+    pub fn load_with(file: &Path, settings: &[MembershipSetting]) -> Result<Self, ScenarioError> {
+        let text = read_text(file).map_err(|cause| ScenarioError::Read {
+            file: file.to_owned(),
+            cause,
+        })?;
+        let mut scenario = parse_scenario(&text, file)?;
+        for setting in settings {
+            scenario.override_setting(setting);
+        }
+        Self::validate(scenario, &text, file)
+    }
+
+    /// Parses and validates a scenario from a string. `file` supplies the scenario's name and
+    /// appears in error messages.
+    ///
+    /// # Errors
+    ///
+    /// Returns the same errors as [`LoadedScenario::load`].
+    pub fn parse(text: &str, file: &Path) -> Result<Self, ScenarioError> {
+        Self::validate(parse_scenario(text, file)?, text, file)
+    }
+
+    /// Builds a scenario that injects faults into `count` nodes and only checks the invariants.
+    pub(crate) fn from_timeline(
+        timeline: Vec<TimelineEntry>,
+        count: u32,
+        duration: Duration,
+    ) -> Result<Self, ScenarioError> {
+        let scenario = Scenario {
+            version: 1,
+            name: String::new(),
+            about: String::new(),
+            cost: ScenarioCost::Quick,
+            duration: DurationSpec(duration),
+            nodes: NodesSpec {
+                count: Some(count),
+                ..NodesSpec::default()
+            },
+            network: NetworkSpec::default(),
+            timeline,
+            expect: Expectations {
+                only_invariants: true,
+                ..Expectations::default()
+            },
+        };
+        Self::validate(scenario, "", TIMELINE_NAME.as_ref())
+    }
+
+    /// Fills in the defaults and validates the result. `text` is only used to find line numbers.
+    fn validate(mut scenario: Scenario, text: &str, file: &Path) -> Result<Self, ScenarioError> {
+        if scenario.name.is_empty() {
+            let stem = file.file_stem().unwrap_or_default();
+            scenario.name = stem.to_string_lossy().into_owned();
+        }
+        if scenario.duration.is_zero() {
+            scenario.duration = Scenario::UNLIMITED;
+        }
+        let node_table =
+            validate::check(&scenario, text, file).map_err(|error| invalid(file, error))?;
+        let restarts = scenario
+            .timeline
+            .iter()
+            .filter_map(|entry| match &entry.what {
+                FaultSpec::Restart(restart) => restart.config.as_ref(),
+                _ => None,
+            });
+        let mut recovery_time = Duration::ZERO;
+        let mut failed_probe_time = Duration::ZERO;
+        let mut uses_tls = Vec::new();
+        for overrides in restarts.map(Some).chain([None]) {
+            for (_, member) in node_table.groups() {
+                let settings = member.settings(overrides, file)?;
+                if let Some(message) = node_table.find_unknown_voter(&settings) {
+                    let config = overrides.or_else(|| member.config.last());
+                    let line = config.map_or(1, |config| config.0.referenced.line());
+                    return Err(invalid(file, (line, message)));
+                }
+                let timers = &settings.node.membership;
+                recovery_time = recovery_time.max(time_to_recover(timers));
+                failed_probe_time = failed_probe_time.max(time_to_fail_probe(timers));
+                uses_tls.push(settings.node.credentials.is_some());
+            }
+        }
+        if scenario.duration == Scenario::UNLIMITED {
+            scenario.duration = DurationSpec(RunPlan::default_duration(
+                &scenario,
+                &node_table,
+                recovery_time,
+                failed_probe_time,
+            ));
+        }
+        let tls = match (uses_tls.contains(&true), uses_tls.contains(&false)) {
+            (true, true) => TlsUsage::Mixed,
+            (true, false) => TlsUsage::On,
+            (false, _) => TlsUsage::Off,
+        };
+        Ok(Self {
+            file: file.to_owned(),
+            scenario,
+            tls,
+            node_table,
+            recovery_time,
+        })
+    }
+
+    /// Pairs the scenario with a seed and plans the run.
+    #[must_use]
+    pub fn case(&self, seed: u64) -> ScenarioCase {
+        let Self {
+            file,
+            scenario,
+            node_table,
+            recovery_time,
+            ..
+        } = self.clone();
+        let plan = RunPlan::new(&scenario, &node_table, seed);
+        ScenarioCase {
+            file,
+            scenario,
+            seed,
+            plan,
+            node_table,
+            recovery_time,
+        }
+    }
+}
+
+/// Returns how long a node gets to recover from the last fault. This is a minute with the default
+/// timers, and proportionally more with slower ones.
+fn time_to_recover(config: &SwimConfig) -> Duration {
+    let timeouts = config.failure_timeout.saturating_mul(6);
+    let probes = config.effective_probe_interval().saturating_mul(60);
+    timeouts
+        .max(probes)
+        .clamp(Duration::from_secs(60), SETTLE_TIME_MAX)
+}
+
+/// Returns how long an isolated node may spend on each lost member, which is two probe intervals at
+/// the worst local health score.
+fn time_to_fail_probe(config: &SwimConfig) -> Duration {
+    let probe = config.effective_probe_interval().saturating_mul(2);
+    probe.saturating_mul(config.awareness_max.saturating_add(1))
+}
