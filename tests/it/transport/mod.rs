@@ -3,4 +3,6 @@
 mod eavesdropping;
 mod garbage;
 pub(crate) mod packet_capture;
+#[cfg(target_os = "linux")]
+mod sigpipe;
 mod sockets;

@@ -1,6 +1,7 @@
 //! The [`NodeRuntime`] used in production, backed by the operating system's network stack,
 //! resolver, clock, randomness and threads.
 
+mod stream;
 mod tcp;
 mod udp;
 
@@ -16,6 +17,8 @@ use super::traits::{AsyncTcpListener, AsyncUdpSocket, BoxedTcpStream, NodeRuntim
 use super::{SocketOptions, clock};
 use phalanx_common::Timestamp;
 use udp::SystemUdpSocket;
+
+pub use stream::SystemTcpStream;
 
 /// The port used for route lookups. Nothing is ever sent to it.
 const DISCARD_PORT: u16 = 9;

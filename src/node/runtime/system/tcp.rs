@@ -8,7 +8,7 @@ use socket2::{Domain, Protocol, SockRef, Socket, Type};
 use tokio::io::ReadBuf;
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 
-use super::canonical;
+use super::{SystemTcpStream, canonical};
 use crate::runtime::socket_options::{SocketOptions, set_dual_stack};
 use crate::runtime::traits::{AsyncTcpListener, AsyncTcpStream, BoxedTcpStream};
 
@@ -44,7 +44,7 @@ pub(super) async fn connect(
     addr: SocketAddr,
     source: IpAddr,
     options: &SocketOptions,
-) -> io::Result<TcpStream> {
+) -> io::Result<SystemTcpStream> {
     let socket = match addr {
         SocketAddr::V4(_) => TcpSocket::new_v4()?,
         SocketAddr::V6(_) => TcpSocket::new_v6()?,
@@ -61,7 +61,7 @@ pub(super) async fn connect(
         return Err(io::ErrorKind::ConnectionRefused.into());
     }
     keep_queues_short(&stream)?;
-    Ok(stream)
+    Ok(stream.into())
 }
 
 /// Makes the kernel send data immediately and limits how much it will queue.
@@ -117,6 +117,7 @@ impl AsyncTcpListener for TcpListener {
         // This only fails if the connection is already gone, and the first read will report that
         // more clearly.
         let _ = keep_queues_short(&stream);
+        let stream = SystemTcpStream::from(stream);
         Poll::Ready(Ok((Box::new(stream), canonical(peer))))
     }
 
