@@ -13,19 +13,17 @@ use std::net::{IpAddr, SocketAddr};
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::Arc;
 use std::task::{Context, Poll};
+use std::thread;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use rustls::crypto::SecureRandom;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::oneshot;
-use tokio::time::sleep;
 
 use super::SocketOptions;
 use phalanx_common::Timestamp;
 use phalanx_protocol::{Event, QuorumStatus};
-
-const SPAWN_RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// Everything a node needs from the operating system.
 pub trait NodeRuntime: fmt::Debug + Send + Sync {
@@ -50,7 +48,10 @@ pub trait NodeRuntime: fmt::Debug + Send + Sync {
         None
     }
 
-    /// Runs blocking or CPU-heavy work. In production, this must not hold up other tasks.
+    /// Runs blocking or CPU-heavy work, on another thread if possible.
+    ///
+    /// The work may outlive the tokio runtime, so it must not ask AWS-LC for randomness, as signing
+    /// does. AWS-LC aborts if a new thread does that while the process is exiting.
     fn spawn_blocking(&self, work: Box<dyn FnOnce() + Send>);
 
     /// Resolves `host` to a non-empty list of addresses with the given port.
@@ -146,45 +147,33 @@ pub trait NodeControl: fmt::Debug + Send + Sync {
 }
 
 impl dyn NodeRuntime + '_ {
-    /// Runs blocking work and returns its result, or `None` if it panics or the tokio runtime shuts
-    /// down.
-    ///
-    /// Tokio panics if it has no thread for the work. That is retried rather than reported, since a
-    /// failed verification would lock out a healthy member. The work may then run more than once.
+    /// Runs blocking work and returns its result, or `None` if it panics.
     pub(crate) async fn run_blocking<T: Send + 'static>(
         &self,
-        work: impl FnOnce() -> T + Clone + Send + 'static,
+        work: impl FnOnce() -> T + Send + 'static,
     ) -> Option<T> {
-        loop {
-            let work = work.clone();
-            match catch_unwind(AssertUnwindSafe(|| self.start_blocking(work))) {
-                Ok(result) => return result.await.ok(),
-                Err(_) => sleep(SPAWN_RETRY_DELAY).await,
-            }
-        }
+        self.catch_blocking(work).await.ok()
     }
 
     /// Runs blocking work for a caller that can't continue without the result, so any panic is
     /// passed on.
     pub async fn unblock<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> T {
-        match self
-            .start_blocking(|| catch_unwind(AssertUnwindSafe(work)))
-            .await
-        {
-            Ok(Ok(result)) => result,
-            Ok(Err(panic)) => resume_unwind(panic),
-            // The tokio runtime is shutting down, and will drop the caller too.
-            Err(_) => pending().await,
-        }
+        let result = self.catch_blocking(work).await;
+        result.unwrap_or_else(|panic| resume_unwind(panic))
     }
 
-    fn start_blocking<T: Send + 'static>(
+    async fn catch_blocking<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> T + Send + 'static,
-    ) -> oneshot::Receiver<T> {
+    ) -> thread::Result<T> {
         let (sender, result) = oneshot::channel();
-        self.spawn_blocking(Box::new(move || drop(sender.send(work()))));
-        result
+        let work = move || drop(sender.send(catch_unwind(AssertUnwindSafe(work))));
+        self.spawn_blocking(Box::new(work));
+        match result.await {
+            Ok(result) => result,
+            // A runtime only discards work as it shuts down, and will drop the caller too.
+            Err(_) => pending().await,
+        }
     }
 }
 

@@ -8,7 +8,6 @@ use std::time::Duration;
 use phalanx::admin::{AdminConfig, AdminServer};
 use phalanx::options::TokenSource;
 use phalanx::simulation::for_each_seed;
-use phalanx::testing::wait_converged;
 use phalanx::{Node, StopReason};
 use phalanx_node::{AdminHandle, ProblemCode};
 use phalanx_test_support::seeds;
@@ -18,7 +17,6 @@ use super::faulty_runtime::{Fault, FaultyRuntime};
 use crate::support::{NodeFixture, node_tests, until, with_timeout};
 
 node_tests!(Simulated, [plaintext, tls]: invalid_token_fails_requested_reload);
-node_tests!(Simulated, [tls]: verification_resumes_after_thread_shortage);
 node_tests!(Sockets, [plaintext, tls]: reloader_panic_stops_the_node);
 node_tests!(Sockets, [plaintext]: accept_loop_panic_stops_the_node,
     management_reloader_panic_stops_the_node,
@@ -78,21 +76,6 @@ fn hung_reads_are_reported_until_they_return() {
         node.reload_tls().await?;
         Ok(())
     });
-}
-
-/// The shortage ends before the node next polls its files.
-async fn verification_resumes_after_thread_shortage(fixture: NodeFixture) {
-    let (one, runtime) = start(&fixture, None).await;
-    let two = fixture.start("2", Some(&one)).await;
-    wait_converged(&[&one, &two]).await;
-
-    runtime.inject(Fault::NoThreads);
-    let three = fixture.start("3", Some(&two)).await;
-    sleep(Duration::from_secs(3)).await;
-    assert!(one.live().get("3").is_none());
-
-    runtime.inject(Fault::None);
-    wait_converged(&[&one, &two, &three]).await;
 }
 
 async fn assert_stops_after_panic(node: &Node) {

@@ -2,7 +2,6 @@
 
 use std::io;
 use std::net::{IpAddr, SocketAddr};
-use std::panic::resume_unwind;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -22,7 +21,6 @@ pub(super) enum Fault {
     None,
     SlowWork(Duration),
     WorkPanics,
-    NoThreads,
     AcceptPanics,
     DialPanics,
 }
@@ -67,8 +65,6 @@ impl NodeRuntime for FaultyRuntime {
                 });
             }
             Fault::WorkPanics => panic!("injected panic"),
-            // Tokio would panic here, but a simulation fails on anything that runs the panic hook.
-            Fault::NoThreads => resume_unwind(Box::new("no threads")),
             _ => self.inner.spawn_blocking(work),
         }
     }

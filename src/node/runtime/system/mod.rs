@@ -3,15 +3,13 @@
 
 mod stream;
 mod tcp;
+mod threads;
 mod udp;
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs, UdpSocket};
-use std::thread;
 
 use futures_util::future::BoxFuture;
-use tokio::sync::oneshot;
-use tokio::task::spawn_blocking;
 
 use super::traits::{AsyncTcpListener, AsyncUdpSocket, BoxedTcpStream, NodeRuntime};
 use super::{SocketOptions, clock};
@@ -40,7 +38,7 @@ impl NodeRuntime for SystemRuntime {
     }
 
     fn spawn_blocking(&self, work: Box<dyn FnOnce() + Send>) {
-        spawn_blocking(work);
+        threads::run(work);
     }
 
     fn resolve<'a>(
@@ -122,7 +120,7 @@ async fn resolve(host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
         return Ok(vec![SocketAddr::new(ip, port)]);
     }
     let host = host.to_owned();
-    let addrs: Vec<_> = run_detached(move || (host, port).to_socket_addrs())
+    let addrs: Vec<_> = threads::look_up(move || (host, port).to_socket_addrs())
         .await?
         .collect();
     if addrs.is_empty() {
@@ -133,20 +131,6 @@ async fn resolve(host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
     } else {
         Ok(addrs)
     }
-}
-
-/// Runs a lookup on a detached thread.
-///
-/// Lookups can't be cancelled, and a tokio runtime waits for its blocking pool when dropped, so a
-/// slow lookup there would delay the process's exit.
-async fn run_detached<T: Send + 'static>(
-    lookup: impl FnOnce() -> io::Result<T> + Send + 'static,
-) -> io::Result<T> {
-    let (sender, result) = oneshot::channel();
-    thread::Builder::new()
-        .name("phalanx-dns".to_owned())
-        .spawn(move || drop(sender.send(lookup())))?;
-    result.await.map_err(io::Error::other)?
 }
 
 /// Suggests a remedy if `error` means that a system resource is exhausted.
@@ -169,42 +153,4 @@ pub fn resource_limit_remedy(error: &io::Error) -> Option<&'static str> {
 /// Converts an IPv4-mapped address from a dual-stack socket back to plain IPv4.
 pub(crate) fn canonical(addr: SocketAddr) -> SocketAddr {
     SocketAddr::new(addr.ip().to_canonical(), addr.port())
-}
-
-/// These tests use the real clock, since they exercise operating system threads.
-#[cfg(test)]
-mod tests {
-    use std::sync::mpsc;
-    use std::time::Duration;
-
-    use super::*;
-
-    #[test]
-    fn runtime_drop_does_not_wait_for_lookup() {
-        let runtime = tokio::runtime::Builder::new_current_thread()
-            .build()
-            .unwrap();
-        let (started, has_started) = oneshot::channel();
-        let (release, released) = mpsc::channel();
-        runtime.spawn(run_detached(move || {
-            started.send(()).unwrap();
-            released
-                .recv_timeout(Duration::from_secs(60))
-                .map_err(io::Error::other)
-        }));
-        runtime.block_on(has_started).unwrap();
-        drop(runtime);
-        assert!(
-            release.send(()).is_ok(),
-            "dropping the runtime should not wait for the lookup"
-        );
-    }
-
-    #[tokio::test]
-    async fn panicking_blocking_task_returns_none() {
-        let system: &dyn NodeRuntime = &SystemRuntime::default();
-        assert_eq!(system.run_blocking(|| 1).await, Some(1));
-        let panics = || -> u8 { panic!("deliberate panic") };
-        assert_eq!(system.run_blocking(panics).await, None);
-    }
 }

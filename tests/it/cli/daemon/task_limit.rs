@@ -35,7 +35,6 @@ pub(super) fn limited_user(uid: u32) -> Option<Vec<String>> {
     Some(prefix)
 }
 
-/// By the first poll, idle blocking threads would have exited.
 #[test]
 #[ignore = "slow; run by `.ci/run root`"]
 fn broker_renews_certificate_during_thread_shortage() {
