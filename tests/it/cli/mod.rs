@@ -5,4 +5,5 @@ mod admin;
 mod commands;
 mod daemon;
 pub(crate) mod fixture;
+mod saved_files;
 mod tls;
