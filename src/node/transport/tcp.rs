@@ -14,8 +14,9 @@ use crate::runtime::traits::{AsyncTcpListener, BoxedTcpStream, NodeRuntime};
 /// connection evicts an existing one.
 pub const PENDING_HANDSHAKES_MAX: usize = 256;
 
-/// How many times to try finding a port that is free for both TCP and UDP.
-const PORT_TRIES_MAX: usize = 64;
+/// How many times to try finding a port that is free for both TCP and UDP. Windows hands out ports
+/// in sequence, and may have reserved over a thousand consecutive UDP ports.
+const PORT_TRIES_MAX: usize = 2_000;
 
 /// Error returned when a port can't be bound.
 #[derive(thiserror::Error)]
@@ -59,13 +60,19 @@ pub fn bind_with_udp(
         tries += 1;
         match GossipSocket::bind(udp_addr, runtime) {
             Ok(udp) => return Ok((listener, udp)),
-            Err(source)
-                if addr.port() == 0
-                    && source.kind() == io::ErrorKind::AddrInUse
-                    && tries < PORT_TRIES_MAX => {}
+            Err(source) if addr.port() == 0 && should_try_another_port(&source, tries) => {}
             Err(source) => return Err(failed("UDP", udp_addr)(source)),
         }
     }
+}
+
+/// Returns whether to keep searching after `tries` free TCP ports couldn't be bound for UDP, most
+/// recently with `error`.
+#[must_use]
+pub fn should_try_another_port(error: &io::Error, tries: usize) -> bool {
+    // Windows reserves different ranges for each protocol, and denies access to them.
+    use io::ErrorKind::{AddrInUse, PermissionDenied};
+    matches!(error.kind(), AddrInUse | PermissionDenied) && tries < PORT_TRIES_MAX
 }
 
 fn failed(protocol: &'static str, addr: SocketAddr) -> impl FnOnce(io::Error) -> BindError {

@@ -23,6 +23,8 @@ pub(super) enum Fault {
     WorkPanics,
     AcceptPanics,
     DialPanics,
+    /// Denies this many UDP binds, like the port ranges that Windows reserves.
+    UdpPortsReserved(usize),
 }
 
 #[derive(Debug)]
@@ -45,7 +47,7 @@ impl FaultyRuntime {
         self.fault.send_replace(fault);
     }
 
-    /// Returns how often work has been delayed or a dial has panicked.
+    /// Returns how often work has been delayed, a dial has panicked or a bind has been denied.
     pub(super) fn hits(&self) -> usize {
         self.hits.load(Ordering::Relaxed)
     }
@@ -116,6 +118,10 @@ impl NodeRuntime for FaultyRuntime {
     }
 
     fn bind(&self, addr: SocketAddr) -> io::Result<Box<dyn AsyncUdpSocket>> {
+        if matches!(*self.fault.borrow(), Fault::UdpPortsReserved(count) if self.hits() < count) {
+            self.hits.fetch_add(1, Ordering::Relaxed);
+            return Err(io::ErrorKind::PermissionDenied.into());
+        }
         self.inner.bind(addr)
     }
 }

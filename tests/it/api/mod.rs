@@ -11,6 +11,7 @@ mod cut_off;
 mod embedded;
 mod events;
 mod faulty_runtime;
+mod free_port;
 mod host_process;
 mod live_view;
 #[cfg(unix)]

@@ -19,6 +19,7 @@ use crate::term::output::one_line;
 use phalanx_config::schema::{SettingKey, SettingSpec, table};
 use phalanx_config::{AdminConfig, ConfigError, LoadedConfig, ResolvedSettings, environment};
 use phalanx_gossip::member::Role;
+use phalanx_node::transport::tcp::should_try_another_port;
 use phalanx_node::wall_clock;
 use phalanx_trust::DevCertificates;
 
@@ -263,7 +264,9 @@ fn default_ports(nodes: u16) -> Option<(Vec<(u16, u16)>, UdpSocket)> {
 /// On Linux, the port is left bound so that no other process can take it before the node starts. On
 /// other systems, the node couldn't use a port that is still bound.
 fn free_port(reserved: &mut Vec<TcpSocket>) -> Result<u16, io::Error> {
+    let mut tries = 0;
     loop {
+        tries += 1;
         let socket = TcpSocket::new_v4()?;
         socket.set_reuseaddr(true)?;
         socket.bind(loopback(0))?;
@@ -271,7 +274,7 @@ fn free_port(reserved: &mut Vec<TcpSocket>) -> Result<u16, io::Error> {
         match UdpSocket::bind(addr) {
             Ok(_) if cfg!(target_os = "linux") => reserved.push(socket),
             Ok(_) => {}
-            Err(error) if error.kind() == io::ErrorKind::AddrInUse => continue,
+            Err(error) if should_try_another_port(&error, tries) => continue,
             Err(error) => return Err(error),
         }
         return Ok(addr.port());
