@@ -15,7 +15,7 @@ unit=docs/deploy/systemd/phalanx-broker.service
 if command -v systemd-analyze >/dev/null; then
     # systemd checks that the binary exists, so verify a copy of the unit that points at our build.
     copy=target/phalanx-broker.service
-    sed "s|/usr/local/bin/phalanx|$binary|" "$unit" >"$copy"
+    sed "s|/usr/local/bin/phalanx|$binary|g" "$unit" >"$copy"
     output=$(systemd-analyze verify "$copy" 2>&1) || { echo "$output"; exit 1; }
     # Restart backoff was added in systemd 254. Older versions ignore these two keys with a warning.
     output=$(grep -vE "Unknown key (name )?'Restart(Steps|MaxDelaySec)'" <<<"$output" || true)

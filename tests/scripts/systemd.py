@@ -48,7 +48,7 @@ def main():
     succeeds(["podman", "rm", "-f", NAME])
     try:
         boot(work)
-        run_scenario()
+        run_scenario(work / "etc")
         check_retries(work / "etc/certificate.pem")
     except BaseException:
         inside("journalctl", "--no-pager", "-n", "50", stdout=None, check=False)
@@ -105,13 +105,15 @@ def boot(work):
     until("systemd to boot", lambda: systemctl("is-system-running") == "running")
 
 
-def run_scenario():
-    """Starts the broker, freezes it to trigger the watchdog, and finally stops it."""
+def run_scenario(settings):
+    """Starts and reloads the broker, freezes it to trigger the watchdog, and finally stops it."""
     # This blocks until the broker reports that it is ready.
     inside("systemctl", "enable", "--quiet", "--now", UNIT)
     assert systemctl("is-active", UNIT) == "active"
     inside("phalanx", "ready")
     print("systemd started the broker and waited for it to become ready")
+
+    check_reloads(settings / "revoked.txt")
 
     inside("systemctl", "kill", "--signal=STOP", UNIT)
     until("the watchdog to restart the broker", lambda: unit_property("NRestarts") == "1")
@@ -127,6 +129,18 @@ def run_scenario():
     journal = ["journalctl", "--no-pager", "-o", "cat", "-u", UNIT]
     until("the broker to log that it left the cluster", lambda: "left the cluster" in inside(*journal).stdout)
     print("the stopped broker left the cluster and exited with code 0")
+
+
+def check_reloads(revoked):
+    """Checks that a reload fails for an invalid file, and for a valid one that the node rejects."""
+    header = revoked.read_text()
+    entry = "ab" * 32 + "\n"
+    for text, is_accepted in [(entry, True), ("typo\n", False), ("", False), ("# " + entry, True)]:
+        revoked.write_text(header + text)
+        reload = inside("systemctl", "reload", UNIT, check=False, stderr=subprocess.DEVNULL)
+        assert (reload.returncode == 0) == is_accepted, f"reloading {text!r} exited with {reload.returncode}"
+    assert unit_property("NRestarts") == "0" and systemctl("is-active", UNIT) == "active"
+    print("systemd reported the outcome of each reload")
 
 
 def check_retries(certificate):

@@ -1,11 +1,19 @@
-//! Tests the notifications that a broker sends to systemd with `Type=notify`.
+//! Tests the notifications that a broker sends to systemd with `Type=notify`, and the unit's reload.
 //!
 //! The broker is a real process, and the test plays systemd's part by owning the notification
-//! socket.
+//! socket and running the unit's commands.
 
-use std::os::unix::net::UnixDatagram;
+use std::fs;
+use std::os::linux::net::SocketAddrExt;
+use std::os::unix::net::{SocketAddr, UnixDatagram};
 
-use crate::cli::fixture::{BrokerFixture, BrokerProcess, BrokerSecurity, TIMEOUT};
+use phalanx_test_support::{isolated_command, read_file};
+
+use crate::cli::fixture::{BrokerFixture, BrokerProcess, BrokerSecurity, TIMEOUT, phalanx, run};
+use crate::support::{ChildProcess, wait_until};
+
+const UNIT: &str = "docs/deploy/systemd/phalanx-broker.service";
+const EXTEND_TIMEOUT: &str = "EXTEND_TIMEOUT_USEC=30000000\n";
 
 /// Starts a broker the way systemd would, and returns it along with its notification socket.
 fn start(fixture: &BrokerFixture, id: usize, watchdog: &str) -> (BrokerProcess, UnixDatagram) {
@@ -18,7 +26,13 @@ fn start(fixture: &BrokerFixture, id: usize, watchdog: &str) -> (BrokerProcess, 
     (fixture.start_with_env(id, &variables), socket)
 }
 
+/// Returns the next notification, skipping the requests for more time that a slow start causes.
 fn next_notification(socket: &UnixDatagram) -> String {
+    let mut notifications = std::iter::repeat_with(|| receive(socket));
+    notifications.find(|text| text != EXTEND_TIMEOUT).unwrap()
+}
+
+fn receive(socket: &UnixDatagram) -> String {
     let mut buffer = [0; 256];
     let len = socket
         .recv(&mut buffer)
@@ -59,8 +73,143 @@ fn daemon_refused_by_cluster_never_signals_systemd_readiness() {
     variables.push(("NOTIFY_SOCKET", path.display().to_string()));
     let mut second = fixture.start_with_env(1, &variables);
     assert_eq!(second.wait().code(), Some(4));
-    assert!(socket.recv(&mut [0; 256]).is_err());
+    let mut buffer = [0; 256];
+    while let Ok(len) = socket.recv(&mut buffer) {
+        assert_eq!(&buffer[..len], EXTEND_TIMEOUT.as_bytes());
+    }
     // The first broker sends no watchdog pings either, since its timeout is 0.
     first_socket.set_nonblocking(true).unwrap();
     assert!(first_socket.recv(&mut [0; 256]).is_err());
+}
+
+#[test]
+fn daemon_extends_systemd_timeout_while_waiting_for_members() {
+    let fixture = BrokerFixture::new(2);
+    let path = fixture.directory().join("notify");
+    let socket = UnixDatagram::bind(&path).unwrap();
+    socket.set_read_timeout(Some(TIMEOUT)).unwrap();
+    let mut variables = fixture.variables(0, &BrokerSecurity::Plain, &[0]);
+    variables.push(("NOTIFY_SOCKET", path.display().to_string()));
+    variables.push(("ZEEBE_BROKER_CLUSTER_READYMEMBERS", "2".to_owned()));
+    let _waiting = fixture.start_with_env(0, &variables);
+    assert_eq!(receive(&socket), EXTEND_TIMEOUT);
+    assert_eq!(receive(&socket), EXTEND_TIMEOUT);
+
+    let _peer = fixture.start(1, &BrokerSecurity::Plain);
+    assert_eq!(next_notification(&socket), "READY=1\n");
+}
+
+#[test]
+fn daemon_notifies_abstract_systemd_socket() {
+    let fixture = BrokerFixture::new(1);
+    // The directory only serves as a unique name.
+    let name = fixture.directory().display().to_string();
+    let socket = UnixDatagram::bind_addr(&SocketAddr::from_abstract_name(&name).unwrap()).unwrap();
+    socket.set_read_timeout(Some(TIMEOUT)).unwrap();
+    let mut variables = fixture.variables(0, &BrokerSecurity::Plain, &[0]);
+    variables.push(("NOTIFY_SOCKET", format!("@{name}")));
+    let _broker = fixture.start_with_env(0, &variables);
+    assert_eq!(next_notification(&socket), "READY=1\n");
+}
+
+/// A broker that was installed and started as the unit prescribes.
+struct Service {
+    fixture: BrokerFixture,
+    unit: String,
+    variables: Vec<(String, String)>,
+}
+
+impl Service {
+    fn start(management_token: Option<&str>) -> (Self, ChildProcess) {
+        let fixture = BrokerFixture::new(1);
+        let directory = fixture.directory();
+        for args in ["certs ca .", "certs node . --ca ca.pem --id 0"] {
+            let (code, _, errors) = run(phalanx(&[]).args(args.split(' ')).current_dir(directory));
+            assert_eq!(code, Some(0), "{errors}");
+        }
+        for (issued, installed) in [
+            ("node0.yaml", "config.yaml"),
+            ("node0.pem", "certificate.pem"),
+            ("node0.key", "key.pem"),
+        ] {
+            fs::copy(directory.join(issued), directory.join(installed)).unwrap();
+        }
+        let unit = read_file(UNIT)
+            .replace("/usr/local/bin/phalanx", r#""$PHALANX""#)
+            .replace("/etc/phalanx/", "");
+        let mut variables = fixture.variables(0, &BrokerSecurity::Plain, &[0]);
+        variables.push(("PHALANX", env!("CARGO_BIN_EXE_phalanx").to_owned()));
+        variables.push(("PHALANX_ADMIN", fixture.admin_url(0)));
+        variables.extend(management_token.map(|it| ("MANAGEMENT_SERVER_TOKEN", it.to_owned())));
+        let variables = variables.iter().map(|(name, value)| (*name, &**value));
+        let variables = unit_values(&unit, "Environment")
+            .map(|variable| variable.split_once('=').unwrap())
+            .chain(variables)
+            .map(|(name, value)| (name.to_owned(), value.to_owned()))
+            .collect();
+        let service = Self {
+            fixture,
+            unit,
+            variables,
+        };
+
+        let start = unit_values(&service.unit, "ExecStart").next().unwrap();
+        let mut start = service.command(&format!("exec {start}"));
+        let broker = ChildProcess::spawn("broker", &mut start, service.fixture.directory());
+        wait_until("the broker is ready", TIMEOUT, || {
+            let (code, _, errors) = service.fixture.run_admin(0, &["ready"]);
+            (code == Some(0)).then_some(()).ok_or(errors)
+        });
+        (service, broker)
+    }
+
+    fn command(&self, line: &str) -> std::process::Command {
+        let mut shell = isolated_command("sh");
+        shell.args(["-c", line]).envs(self.variables.clone());
+        shell.current_dir(self.fixture.directory());
+        shell
+    }
+
+    /// Overwrites a file and returns whether `systemctl reload` would succeed.
+    fn reloads(&self, broker: &ChildProcess, file: &str, text: &str) -> bool {
+        fs::write(self.fixture.directory().join(file), text).unwrap();
+        unit_values(&self.unit, "ExecReload").all(|line| {
+            let mut command = self.command(line);
+            run(command.env("MAINPID", broker.id().to_string())).0 == Some(0)
+        })
+    }
+}
+
+fn unit_values<'a>(unit: &'a str, key: &'a str) -> impl Iterator<Item = &'a str> {
+    unit.lines()
+        .filter_map(move |line| line.strip_prefix(key)?.strip_prefix('='))
+}
+
+/// The token keeps the unit's commands out of the management port.
+#[test]
+fn systemd_reload_fails_on_broken_files() {
+    let (service, mut broker) = Service::start(Some("8d6bff1b2c0e4a7f93"));
+    for file in ["certificate.pem", "key.pem", "revoked.txt", "config.yaml"] {
+        let valid = read_file(service.fixture.directory().join(file));
+        assert!(!service.reloads(&broker, file, "typo: ["), "{file}");
+        assert!(service.reloads(&broker, file, &valid), "{file}");
+    }
+    assert_eq!(broker.exit_status(), None);
+}
+
+#[test]
+fn systemd_reload_fails_on_valid_file_that_the_node_rejects() {
+    let (service, broker) = Service::start(None);
+    let entry = "ab".repeat(32);
+    assert!(service.reloads(&broker, "revoked.txt", &entry));
+    assert!(!service.reloads(&broker, "revoked.txt", "# The entry has been lost.\n"));
+    assert!(service.reloads(&broker, "revoked.txt", &entry));
+}
+
+/// systemd doesn't reset the backoff when a restart succeeds, so every crash ends up at the maximum.
+#[test]
+fn systemd_restart_delay_stays_short() {
+    let unit = read_file(UNIT);
+    let delay_max = unit_values(&unit, "RestartMaxDelaySec").last().unwrap();
+    assert!(delay_max.parse::<u32>().unwrap() <= 10, "{delay_max}");
 }
