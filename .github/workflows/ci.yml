@@ -75,8 +75,6 @@ jobs:
         with:
           persist-credentials: false
       - run: rustup toolchain install stable --profile minimal && rustup default stable
-      - if: matrix.step == 'libfuzzer'
-        run: rustup toolchain install nightly --profile minimal
       - if: matrix.step == 'long'
         run: sudo env "PATH=$PATH" "HOME=$HOME" .ci/run install long
       - if: matrix.step != 'long'

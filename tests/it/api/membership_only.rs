@@ -9,7 +9,7 @@ use crate::support::{ChildProcess, NodeFixture, TIMEOUT, cargo, until};
 #[tokio::test(flavor = "multi_thread")]
 async fn membership_only_build_works_beside_full_nodes() {
     // Build only that package, so that no other package can enable the feature.
-    let program = cargo::executable(&["--package", "membership_only"]);
+    let program = cargo::executable(&["--package", "membership_only", "--examples"]);
     let nodes = NodeFixture::tls();
     let contact = nodes.start("contact", None).await;
     nodes.issue("voter");

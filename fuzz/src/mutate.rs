@@ -1,7 +1,7 @@
 //! Runs each fuzz target on its whole corpus, and then on random mutations of it.
 //!
 //! ```text
-//! phalanx-fuzz [SECONDS [SEED]]      mutated copies for this time for each target
+//! mutate [SECONDS [SEED]]      mutated copies for this time for each target
 //! ```
 //!
 //! Each target's seed inputs are written to its corpus first. Any input that causes a failure is
