@@ -9,7 +9,8 @@
 //!
 //! Access is denied by default. The exception is a server on loopback with no token configured,
 //! which accepts anonymous clients. Even then, metrics require a client certificate if
-//! `management.server.ssl.trustCertificate` is set.
+//! `management.server.ssl.trustCertificate` is set, and on Linux only root and the node's own user
+//! may use methods other than `GET` and `HEAD`.
 //!
 //! Loopback alone isn't enough protection, because any web page open in a local browser can send
 //! requests to it. The server therefore rejects cross-origin requests. It also rejects unknown host
@@ -27,20 +28,22 @@ use std::net::{IpAddr, SocketAddr};
 use axum::http::header::{AUTHORIZATION, HOST, ORIGIN};
 use axum::http::uri::Authority;
 use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, Uri};
-use parking_lot::RwLock;
 use phalanx_config::AdminConfig;
 use phalanx_protocol::crypto::Token;
 use phalanx_trust::ClientHandshakeFailure;
+use tokio::sync::watch;
+
+use crate::client_user::{AcceptedSocket, ClientUser};
 
 /// Health probe paths, which never require credentials.
-pub(super) const PROBE_PATHS: [&str; 3] = ["/startup", "/ready", "/health"];
+pub const PROBE_PATHS: [&str; 3] = ["/startup", "/ready", "/health"];
 const DASHBOARD_PATH: &str = "/";
 pub(super) const METRICS_PATH: &str = "/metrics";
 
 /// Authorizes requests by token, client certificate, `Host` and `Origin`.
 #[derive(Debug)]
 pub(super) struct Authorizer {
-    token: RwLock<Option<Token>>,
+    token: watch::Sender<Option<Token>>,
     policy: AccessPolicy,
     hosts: BTreeSet<String>,
     scheme: &'static str,
@@ -85,6 +88,7 @@ pub(super) struct HttpClientInfo {
     /// `management.server.ssl.trustCertificate`.
     pub(super) has_certificate: bool,
     pub(super) addr: Option<IpAddr>,
+    pub(super) socket: Option<AcceptedSocket>,
 }
 
 /// Why a request was denied.
@@ -94,8 +98,12 @@ pub(super) enum DenyReason {
     ForeignHost,
     /// The request came from a page on another origin.
     ForeignOrigin,
+    /// Another local user tried to change the node.
+    ForeignUser,
     /// The request lacks a valid token or, for metrics, a client certificate.
     NoToken,
+    /// The request would change the node, and its user couldn't be determined.
+    UnknownUser,
 }
 
 impl Authorizer {
@@ -110,7 +118,7 @@ impl Authorizer {
         let own = ["localhost".to_owned()];
         let hosts = own.into_iter().chain(hosts);
         Self {
-            token: RwLock::new(token),
+            token: watch::Sender::new(token),
             policy,
             hosts: hosts.map(|host| host.to_ascii_lowercase()).collect(),
             scheme: if is_tls { "https" } else { "http" },
@@ -119,11 +127,21 @@ impl Authorizer {
 
     /// Replaces the token that clients must present.
     pub(super) fn set_token(&self, token: Token) {
-        *self.token.write() = Some(token);
+        self.token.send_replace(Some(token));
     }
 
     pub(super) fn has_token(&self) -> bool {
-        self.token.read().is_some()
+        self.token.borrow().is_some()
+    }
+
+    /// Waits until the token in a request's `headers` is no longer accepted. Never completes on a
+    /// server that requires no token.
+    pub(super) async fn token_withdrawn(&self, headers: &HeaderMap) {
+        let is_rejected = |token: &Token| !has_bearer_token(token, headers);
+        let mut token = self.token.subscribe();
+        let _ = token
+            .wait_for(|it| it.as_ref().is_some_and(is_rejected))
+            .await;
     }
 
     pub(super) fn authorize(
@@ -138,7 +156,7 @@ impl Authorizer {
         if PROBE_PATHS.contains(&path) && is_read {
             return Ok(());
         }
-        let token = self.token.read();
+        let token = self.token.borrow();
         let has_token = token
             .as_ref()
             .is_some_and(|token| has_bearer_token(token, headers));
@@ -173,10 +191,19 @@ impl Authorizer {
         {
             return Err(DenyReason::ForeignOrigin);
         }
-        if self.policy.anonymous_api || (path == DASHBOARD_PATH && is_read) {
-            Ok(())
-        } else {
-            Err(DenyReason::NoToken)
+        if path == DASHBOARD_PATH && is_read {
+            return Ok(());
+        }
+        if !self.policy.anonymous_api {
+            return Err(DenyReason::NoToken);
+        }
+        if is_read || cfg!(not(target_os = "linux")) {
+            return Ok(());
+        }
+        match client.socket.map(AcceptedSocket::client_user) {
+            Some(ClientUser::Privileged) => Ok(()),
+            Some(ClientUser::Other) => Err(DenyReason::ForeignUser),
+            Some(ClientUser::Unknown) | None => Err(DenyReason::UnknownUser),
         }
     }
 
@@ -217,7 +244,13 @@ fn has_bearer_token(token: &Token, headers: &HeaderMap) -> bool {
 }
 
 impl DenyReason {
-    pub(super) const ALL: [Self; 3] = [Self::ForeignHost, Self::ForeignOrigin, Self::NoToken];
+    pub(super) const ALL: [Self; 5] = [
+        Self::ForeignHost,
+        Self::ForeignOrigin,
+        Self::ForeignUser,
+        Self::NoToken,
+        Self::UnknownUser,
+    ];
 
     /// Returns the HTTP status, the metric label and the explanation sent to the client.
     pub(super) const fn details(self) -> (StatusCode, &'static str, ClientHandshakeFailure) {
@@ -239,6 +272,14 @@ impl DenyReason {
                     remedy: "use this server's own dashboard",
                 },
             ),
+            Self::ForeignUser => (
+                StatusCode::FORBIDDEN,
+                "foreign_user",
+                ClientHandshakeFailure {
+                    cause: "only root and the node's own user may change this node",
+                    remedy: "use sudo, or configure management.server.token and send it",
+                },
+            ),
             Self::NoToken => (
                 StatusCode::UNAUTHORIZED,
                 "no_token",
@@ -248,6 +289,15 @@ impl DenyReason {
                         instead present a client certificate signed by a CA in \
                         management.server.ssl.trustCertificate, or set metricsPublic to let anyone \
                         read them",
+                },
+            ),
+            Self::UnknownUser => (
+                StatusCode::FORBIDDEN,
+                "unknown_user",
+                ClientHandshakeFailure {
+                    cause: "cannot find the client's user in /proc/net/tcp",
+                    remedy: "connect directly as the node's user or with sudo and wait for the \
+                        response, or configure management.server.token and send it",
                 },
             ),
         }
@@ -271,6 +321,7 @@ mod tests {
     use phalanx_config::{AdminTlsConfig, ClientCertConfig};
     use phalanx_node::TokenSource;
     use phalanx_trust::Credentials;
+    use tokio::net::{TcpListener, TcpStream};
 
     use super::DenyReason::{ForeignHost, ForeignOrigin, NoToken};
     use super::*;
@@ -352,6 +403,20 @@ mod tests {
         (Open, "GET", "/", &[("Sec-Fetch-Mode", "navigate"), ("Sec-Fetch-Site", "cross-site")], Ok(())),
     ];
 
+    /// Returns a client that runs as the server's user, and the connection that must stay open.
+    async fn own_client() -> (HttpClientInfo, [TcpStream; 2]) {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let addr = listener.local_addr().unwrap();
+        let dialed = TcpStream::connect(addr).await.unwrap();
+        let (accepted, from) = listener.accept().await.unwrap();
+        let client = HttpClientInfo {
+            has_certificate: false,
+            addr: Some(from.ip()),
+            socket: AcceptedSocket::of(&accepted),
+        };
+        (client, [dialed, accepted])
+    }
+
     fn admin_config(has_token: bool, has_client_ca: bool, metrics_public: bool) -> AdminConfig {
         let mut clients = ClientCertConfig::new("scrapers.pem");
         clients.is_required = false;
@@ -365,8 +430,9 @@ mod tests {
     }
 
     /// Also covers combinations that a node would reject at startup.
-    #[test]
-    fn admin_api_denies_access_unless_explicitly_granted() {
+    #[tokio::test]
+    async fn admin_api_denies_access_unless_explicitly_granted() {
+        let (own, _connection) = own_client().await;
         let addrs = [None, Some("127.0.0.1:1"), Some("0.0.0.0:1"), Some("[::]:1")];
         let addrs = addrs.map(|addr| addr.map(|addr| addr.parse::<SocketAddr>().unwrap()));
         let is_remote = |addr: Option<SocketAddr>| addr.is_some_and(|it| it.ip().is_unspecified());
@@ -385,7 +451,7 @@ mod tests {
                 }
                 let client = HttpClientInfo {
                     has_certificate,
-                    addr: Some([127, 0, 0, 1].into()),
+                    ..own
                 };
                 let verify = |method: Method, path: &str, is_allowed: bool| {
                     let result =
@@ -408,8 +474,24 @@ mod tests {
         }
     }
 
+    #[cfg(target_os = "linux")]
     #[test]
-    fn authorizer_checks_token_host_and_origin() {
+    fn unidentified_user_can_only_read() {
+        let policy = AccessPolicy::new(&AdminConfig::default(), None, None);
+        let authorizer = Authorizer::new(None, policy, [], false);
+        let uri = Uri::from_static("/metadata/role");
+        let decide = |method| {
+            authorizer.authorize(HttpClientInfo::default(), &method, &uri, &HeaderMap::new())
+        };
+        assert_eq!(decide(Method::GET), Ok(()));
+        for method in [Method::DELETE, Method::PATCH, Method::POST, Method::PUT] {
+            assert_eq!(decide(method), Err(DenyReason::UnknownUser));
+        }
+    }
+
+    #[tokio::test]
+    async fn authorizer_checks_token_host_and_origin() {
+        let (own, _connection) = own_client().await;
         for case @ &(server, method, uri, headers, expected) in CASES {
             let has_token = matches!(server, Private | Public);
             let token = has_token.then(|| Token::new(TOKEN).unwrap());
@@ -426,7 +508,7 @@ mod tests {
                 header_map.append(HeaderName::try_from(name).unwrap(), value.parse().unwrap());
             }
             let result = authorizer.authorize(
-                HttpClientInfo::default(),
+                own,
                 &method.parse().unwrap(),
                 &uri.parse().unwrap(),
                 &header_map,

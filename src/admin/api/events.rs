@@ -8,27 +8,32 @@
 //!
 //! A snapshot is sent first and again after each `lagged`. To resume a stream, a client passes the
 //! last event id it saw as `Last-Event-ID` or `after`. If the events after that id are still
-//! buffered, the client receives them without a snapshot. Streams close when the node stops.
+//! buffered, the client receives them without a snapshot. Streams close when the node stops or
+//! the client's credentials are withdrawn.
 
 use std::collections::VecDeque;
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::Json;
+use axum::Extension;
 use axum::extract::rejection::QueryRejection;
 use axum::extract::{Query, State};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::sse::{Event, KeepAlive, Sse};
 use axum::response::{IntoResponse, Response};
+use futures_util::StreamExt;
 use futures_util::stream::unfold;
 use serde::Deserialize;
 use tokio::sync::OwnedSemaphorePermit;
 
 use super::error::ApiError;
+use super::json_array::json_list;
+use crate::auth::Authorizer;
 use crate::context::AdminState;
 use crate::event_log::EventBacklog;
-use crate::responses::{LaggedView, RecentEventsView};
+use crate::responses::LaggedView;
+use crate::tls::ClientCertWatch;
 
 /// How often an idle stream sends a keep-alive comment.
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(15);
@@ -42,23 +47,25 @@ pub(super) struct EventResumeParams {
     after: Option<String>,
 }
 
-pub(super) async fn recent(State(context): State<Arc<AdminState>>) -> Json<RecentEventsView> {
+/// Responds with a [`RecentEventsView`](crate::RecentEventsView).
+pub(super) async fn recent(State(context): State<Arc<AdminState>>) -> Response {
     let event_log = &context.event_log;
     let entries = event_log.all();
     let last = entries
         .last()
         .map_or_else(|| event_log.last(), |entry| entry.seq);
-    Json(RecentEventsView {
-        last: event_log.id(last),
-        events: entries.iter().map(|entry| entry.view.clone()).collect(),
-    })
+    let start = format!(r#"{{"last":"{}","events":["#, event_log.id(last));
+    let events = entries.into_iter().map(|entry| entry.json.clone());
+    json_list(start, events, "]}")
 }
 
 pub(super) async fn stream(
     State(context): State<Arc<AdminState>>,
+    Extension(authorizer): Extension<Arc<Authorizer>>,
+    certificate: Option<Extension<ClientCertWatch>>,
     headers: HeaderMap,
     params: Result<Query<EventResumeParams>, QueryRejection>,
-) -> Result<SseResponse, ApiError> {
+) -> Result<Response, ApiError> {
     let permit = Arc::clone(&context.streams)
         .try_acquire_owned()
         .map_err(|_| {
@@ -82,11 +89,14 @@ pub(super) async fn stream(
         Some(None) => cursor.queue_lag_notice(0),
         None => cursor.queue_snapshot(),
     }
-    Ok(SseResponse(cursor))
+    let Extension(certificate) = certificate.unwrap_or_default();
+    Ok(cursor.into_response(async move {
+        tokio::select! {
+            () = authorizer.token_withdrawn(&headers) => {}
+            () = certificate.outdated() => {}
+        }
+    }))
 }
-
-#[derive(Debug)]
-pub(super) struct SseResponse(EventCursor);
 
 /// A client's position in the event stream.
 #[derive(Debug)]
@@ -94,11 +104,24 @@ struct EventCursor {
     context: Arc<AdminState>,
     /// The sequence number of the last event sent.
     last_seq: u64,
+    /// A lag notice or snapshot that must be sent before the next event.
     pending: VecDeque<Event>,
     _permit: OwnedSemaphorePermit,
 }
 
 impl EventCursor {
+    /// Streams events until the node stops or `withdrawn` completes.
+    fn into_response(self, withdrawn: impl Future<Output = ()> + Send + 'static) -> Response {
+        let events = unfold(self, async |mut cursor: Self| {
+            let event = cursor.next().await?;
+            Some((Ok::<_, Infallible>(event), cursor))
+        });
+        let heartbeat = KeepAlive::new().interval(HEARTBEAT_INTERVAL);
+        let body = Sse::new(events.take_until(withdrawn)).keep_alive(heartbeat);
+        // By default, nginx would hold events back until its buffer is full.
+        ([("x-accel-buffering", "no")], body).into_response()
+    }
+
     /// Returns the next event, or `None` once the node has stopped and every event has been sent.
     async fn next(&mut self) -> Option<Event> {
         loop {
@@ -106,21 +129,17 @@ impl EventCursor {
                 return Some(event);
             }
             let context = Arc::clone(&self.context);
-            match context.event_log.after(self.last_seq) {
+            match context.event_log.next_after(self.last_seq) {
                 EventBacklog::Lagged(count) => self.queue_lag_notice(count),
-                EventBacklog::Entries(entries) if entries.is_empty() => tokio::select! {
+                EventBacklog::Empty => tokio::select! {
                     biased;
                     () = context.event_log.wait_after(self.last_seq) => {}
                     _ = context.node.stopped() => return None,
                 },
-                EventBacklog::Entries(entries) => {
-                    for entry in entries {
-                        self.last_seq = entry.seq;
-                        let event = Event::default()
-                            .event("event")
-                            .id(context.event_log.id(entry.seq));
-                        self.pending.push_back(event.data(&entry.json));
-                    }
+                EventBacklog::Next(entry) => {
+                    self.last_seq = entry.seq;
+                    let id = context.event_log.id(entry.seq);
+                    return Some(Event::default().event("event").id(id).data(&entry.json));
                 }
             }
         }
@@ -146,15 +165,37 @@ impl EventCursor {
     }
 }
 
-impl IntoResponse for SseResponse {
-    fn into_response(self) -> Response {
-        let events = unfold(self.0, async |mut cursor: EventCursor| {
-            let event = cursor.next().await?;
-            Some((Ok::<_, Infallible>(event), cursor))
-        });
-        let heartbeat = KeepAlive::new().interval(HEARTBEAT_INTERVAL);
-        // By default, nginx would hold events back until its buffer is full.
-        let headers = [("x-accel-buffering", "no")];
-        (headers, Sse::new(events).keep_alive(heartbeat)).into_response()
+#[cfg(test)]
+mod tests {
+    use phalanx_common::Timestamp;
+    use phalanx_node::Node;
+
+    use super::*;
+    use crate::event_log::EVENTS_MAX;
+
+    /// A cursor with its own copy of the backlog would go on to send the evicted events.
+    #[tokio::test]
+    async fn stalled_cursor_holds_no_copy_of_backlog() {
+        let builder = Node::builder().member_id("0").bind("127.0.0.1:0");
+        let node = builder.start().await.unwrap();
+        let context = Arc::new(AdminState::new(node, Arc::default()));
+        let mut seqs = 1..;
+        let mut fill_log = || {
+            for seq in seqs.by_ref().take(EVENTS_MAX) {
+                let event = phalanx_protocol::Event::Ready;
+                context.event_log.push(seq, Timestamp::ZERO, &event);
+            }
+        };
+        let mut cursor = EventCursor {
+            context: Arc::clone(&context),
+            last_seq: 0,
+            pending: VecDeque::new(),
+            _permit: Arc::clone(&context.streams).try_acquire_owned().unwrap(),
+        };
+        for expected in ["event: event", "event: lagged"] {
+            fill_log();
+            let event = format!("{:?}", cursor.next().await);
+            assert!(event.contains(expected), "{event}");
+        }
     }
 }

@@ -1,15 +1,18 @@
 //! Handlers for members, their connections and refusals.
 
 use std::collections::BTreeMap;
+use std::iter::once;
 use std::sync::Arc;
 
 use axum::Json;
 use axum::extract::rejection::PathRejection;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
+use axum::response::Response;
 use serde::Deserialize;
 
 use super::error::ApiError;
+use super::json_array::json_array;
 use crate::context::AdminState;
 use crate::responses::{
     ConnectionView, MemberView, PeerCheckView, PeerConnectivityView, ProbeStatsView, QuorumView,
@@ -19,14 +22,17 @@ use phalanx_gossip::member::MemberId;
 use phalanx_node::AdminHandle;
 use phalanx_protocol::ForgetError;
 
-pub(super) async fn list(State(context): State<Arc<AdminState>>) -> Json<Vec<MemberView>> {
+pub(super) async fn list(State(context): State<Arc<AdminState>>) -> Response {
     let admin = AdminHandle::new(&context.node);
-    let mut members = MemberView::all(&context.node.members());
-    if let Some(own) = members.first_mut() {
-        own.cluster = Some(admin.cluster().into());
-        own.quorum = quorum(&admin);
-    }
-    Json(members)
+    let members = context.node.members();
+    // The local node is always listed first.
+    let own = MemberView {
+        cluster: Some(admin.cluster().into()),
+        quorum: quorum(&admin),
+        ..MemberView::new(&members[0], true)
+    };
+    let others = (1..members.len()).map(move |index| MemberView::new(&members[index], false));
+    json_array(once(own).chain(others))
 }
 
 fn quorum(admin: &AdminHandle<'_>) -> Option<QuorumView> {

@@ -7,9 +7,11 @@ use axum::body::Bytes;
 use axum::extract::rejection::{BytesRejection, PathRejection, QueryRejection};
 use axum::extract::{Path, Query, State};
 use axum::http::StatusCode;
+use axum::response::Response;
 use serde::Deserialize;
 
 use super::error::ApiError;
+use super::json_array::json_array;
 use crate::context::AdminState;
 use crate::responses::MetadataView;
 use phalanx_gossip::member::MetadataError;
@@ -30,16 +32,18 @@ pub(super) struct ListParams {
 pub(super) async fn list(
     State(context): State<Arc<AdminState>>,
     params: Result<Query<ListParams>, QueryRejection>,
-) -> Result<Json<Vec<MetadataView>>, ApiError> {
+) -> Result<Response, ApiError> {
     let Query(params) = params.map_err(|error| ApiError::new(error.status(), error.to_string()))?;
-    let members = context.node.members();
-    let views = members
-        .iter()
-        .filter(|member| member.state().is_live())
-        .map(|member| member.id())
-        .filter(|id| params.member.as_ref().is_none_or(|it| it == id.as_str()))
-        .map(|id| MetadataView::new(id, context.node.metadata(id).as_ref()));
-    Ok(Json(views.collect()))
+    let members = match &params.member {
+        Some(id) => context.node.member(id).into_iter().collect(),
+        None => context.node.members(),
+    };
+    let views = (0..members.len()).filter_map(move |index| {
+        let member = &members[index];
+        let view = || MetadataView::new(member.id(), context.node.metadata(member.id()).as_ref());
+        member.state().is_live().then(view)
+    });
+    Ok(json_array(views))
 }
 
 pub(super) async fn set(

@@ -7,7 +7,7 @@ pub mod traits;
 
 use std::net::SocketAddr;
 
-pub use socket_options::SocketOptions;
+pub use socket_options::{SocketOptions, set_dual_stack};
 
 /// Chooses which of a host name's addresses to listen on.
 ///

@@ -34,7 +34,7 @@ impl SocketOptions {
 }
 
 /// Makes a socket bound to `[::]` accept IPv4 too, regardless of the system default.
-pub(crate) fn set_dual_stack(socket: &Socket, addr: SocketAddr) -> io::Result<()> {
+pub fn set_dual_stack(socket: &Socket, addr: SocketAddr) -> io::Result<()> {
     match addr {
         SocketAddr::V6(v6) => socket.set_only_v6(!v6.ip().is_unspecified()),
         SocketAddr::V4(_) => Ok(()),

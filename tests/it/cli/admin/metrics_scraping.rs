@@ -173,6 +173,43 @@ fn revoked_scraper_loses_its_open_connection() {
     assert_eq!(server.status("/ready", Client::Anonymous), "200");
 }
 
+#[test]
+fn revoked_client_loses_its_event_stream() {
+    if !require("curl") {
+        return;
+    }
+    let server = TlsAdminBroker::start("need");
+    let directory = server.fixture.directory();
+    let (chain, key) = &server.scraper;
+    let url = format!("https://localhost:{}/events", server.fixture.admin_port(0));
+    let mut command = isolated_command("curl");
+    command
+        .args([
+            "-s",
+            "--ipv4",
+            "--no-buffer",
+            "--oauth2-bearer",
+            TOKEN,
+            &url,
+        ])
+        .arg("--cacert")
+        .arg(&server.ca)
+        .arg("--cert")
+        .arg(chain)
+        .arg("--key")
+        .arg(key);
+    let mut client = ChildProcess::spawn("curl", &mut command, directory);
+    wait_until("the stream is open", TIMEOUT, || {
+        let is_open = client.stdout().starts_with(b"event: snapshot");
+        is_open.then_some(()).ok_or_else(|| client.stderr())
+    });
+    let certificates = read_certificates(chain).unwrap();
+    let key = CertificateInfo::of(&certificates[0]).unwrap().key_sha256;
+    fs::write(directory.join("revoked"), key.to_string()).unwrap();
+    // curl only succeeds if the stream is closed in an orderly way.
+    assert!(client.wait(TIMEOUT).success());
+}
+
 /// The node has no list to share, so the port follows the file by the same rule.
 #[test]
 fn scraper_stays_revoked_without_cluster_tls() {
