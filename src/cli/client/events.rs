@@ -7,12 +7,16 @@ use hyper::body::{Bytes, Incoming};
 use hyper::{Method, Uri};
 use tokio::time::{sleep, timeout};
 
+use super::response::{self, RESPONSE_LEN_MAX};
 use super::sse_parser::{SseMessage, SseParser};
-use super::{ClientError, REQUEST_TIMEOUT, RESPONSE_LEN_MAX, resolve, send, with_timeout};
+use super::{ClientError, REQUEST_TIMEOUT, percent_encode, resolve, send, with_timeout};
 use crate::term::escape;
-use crate::term::output::OutputFormat;
+use crate::term::output::{OutputFormat, print_stderr};
 
 const RECONNECT_DELAY: Duration = Duration::from_secs(1);
+/// How many reconnections in a row may be rejected. A few are tolerated because the node and this
+/// client don't pick up a new token file at the same moment.
+const REJECTIONS_MAX: u32 = 5;
 /// How long the stream may stay silent before we reconnect. The server sends heartbeats more often
 /// than this.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(45);
@@ -44,26 +48,35 @@ impl<'a> SseClient<'a> {
     }
 
     /// Returns the next message, reconnecting and resuming the stream if necessary.
-    pub(crate) async fn next(&mut self) -> SseMessage {
+    ///
+    /// # Errors
+    ///
+    /// Returns [`ClientError`] if the node keeps rejecting us, or a message is too long.
+    pub(crate) async fn next(&mut self) -> Result<SseMessage, ClientError> {
         loop {
             if let Some(mut message) = self.parser.messages.pop_front() {
                 if self.format == OutputFormat::Human {
                     escape::strings(&mut message.data);
                 }
-                return message;
+                return Ok(message);
+            }
+            if self.parser.partial_len() > RESPONSE_LEN_MAX {
+                return Err(ClientError {
+                    uri: self.base.clone(),
+                    cause: response::too_long(RESPONSE_LEN_MAX),
+                });
             }
             let Some(body) = &mut self.body else {
-                sleep(RECONNECT_DELAY).await;
-                let _ = self.connect().await;
+                self.reconnect().await?;
                 continue;
             };
             match timeout(IDLE_TIMEOUT, body.frame()).await {
-                Ok(Some(Ok(frame))) if self.parser.partial_len() <= RESPONSE_LEN_MAX => {
+                Ok(Some(Ok(frame))) => {
                     let data = frame.into_data().unwrap_or_default();
                     self.parser.feed(&data);
                 }
                 _ => {
-                    eprintln!("lost connection to {}; reconnecting", self.base);
+                    print_stderr(format!("lost connection to {}; reconnecting", self.base));
                     self.body = None;
                     self.parser.discard_partial();
                 }
@@ -71,11 +84,32 @@ impl<'a> SseClient<'a> {
         }
     }
 
+    async fn reconnect(&mut self) -> Result<(), ClientError> {
+        let mut rejections = 0;
+        loop {
+            sleep(RECONNECT_DELAY).await;
+            let Err(error) = self.connect().await else {
+                return Ok(());
+            };
+            rejections = if error.is_permanent() {
+                rejections + 1
+            } else {
+                0
+            };
+            if rejections == REJECTIONS_MAX {
+                return Err(error);
+            }
+        }
+    }
+
     async fn connect(&mut self) -> Result<(), ClientError> {
         let after = self.parser.last_id.as_deref().unwrap_or_default();
-        let path = format!("/events?after={after}");
+        let path = format!("/events?after={}", percent_encode(after));
         let endpoint = resolve(self.base).await?;
-        let request = send(&endpoint, Method::GET, &path, Bytes::new());
+        let request = async {
+            let response = send(&endpoint, Method::GET, &path, Bytes::new()).await?;
+            response::expect_event_stream(&response).map(|()| response)
+        };
         let response = with_timeout(self.base, REQUEST_TIMEOUT, request).await?;
         self.body = Some(response.into_body());
         Ok(())

@@ -5,7 +5,7 @@ use clap_complete::Shell;
 
 use crate::Cli;
 use crate::term::exit::CommandResult;
-use crate::term::output::print;
+use crate::term::output::print_verbatim;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct CompletionsArgs {
@@ -16,5 +16,5 @@ pub(crate) struct CompletionsArgs {
 pub(crate) fn run(args: &CompletionsArgs) -> CommandResult {
     let mut script = Vec::new();
     clap_complete::generate(args.shell, &mut Cli::command(), "phalanx", &mut script);
-    print(&String::from_utf8_lossy(&script))
+    print_verbatim(&String::from_utf8_lossy(&script))
 }

@@ -38,7 +38,7 @@ async fn print_events(args: &EventsArgs) -> CommandResult {
     let mut stream = SseClient::open(&target.admin, target.format).await?;
     loop {
         let message = tokio::select! {
-            message = stream.next() => message,
+            message = stream.next() => message?,
             () = stdout_closed() => return Ok(()),
         };
         let text = match target.format {

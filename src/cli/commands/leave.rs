@@ -9,7 +9,7 @@ use tokio::time::{sleep, timeout};
 use crate::client::{self, ClientArgs};
 use crate::term::error::ErrorReport;
 use crate::term::exit::{CommandError, CommandResult};
-use crate::term::output::print_result;
+use crate::term::output::{print_result, print_stderr};
 
 /// How long to wait for the node to leave and exit.
 const STOP_TIMEOUT: Duration = Duration::from_secs(20);
@@ -19,7 +19,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 pub(crate) fn run(target: &ClientArgs) -> CommandResult {
     client::block_on(async {
         client::probe(&target.admin, Method::POST, "/leave").await?;
-        eprintln!("waiting for the node to leave");
+        print_stderr("waiting for the node to leave");
         let gone = async {
             while may_be_running(&target.admin).await {
                 sleep(POLL_INTERVAL).await;

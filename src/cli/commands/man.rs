@@ -9,7 +9,7 @@ use clap_mangen::Man;
 
 use crate::Cli;
 use crate::term::exit::{CommandError, CommandResult};
-use crate::term::output::print;
+use crate::term::output::print_verbatim;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct ManArgs {
@@ -20,7 +20,7 @@ pub(crate) struct ManArgs {
 
 pub(crate) fn run(args: &ManArgs) -> CommandResult {
     match pages(args) {
-        Ok(page) => page.map_or(Ok(()), |page| print(&page)),
+        Ok(page) => page.map_or(Ok(()), |page| print_verbatim(&page)),
         Err(error) => Err(CommandError::failed(format!(
             "cannot write man pages: {error}"
         ))),

@@ -5,16 +5,20 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use hyper::Method;
-use serde_json::{Value, json};
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value};
 use tokio::time::{sleep, timeout};
 
 use crate::client::{self, ClientArgs, ClientError};
+use crate::term::escape;
 use crate::term::exit::{CommandError, CommandResult};
-use crate::term::output::{OutputFormat, columns, print, print_json};
-use crate::term::terminal::{ProgressLine, clip, colour_by_state};
+use crate::term::output::{OutputFormat, columns, print_json, print_verbatim, print_warning};
+use crate::term::terminal::{ProgressLine, colour_by_state};
 use phalanx_admin::{
-    DiagnosisView, MemberView, MetadataView, PeerConnectivityView, ProblemView, TopologyView,
+    DiagnosisView, MemberView, MetadataView, PeerConnectivityView, ProblemView, SuspicionView,
+    TopologyView,
 };
+use phalanx_common::escape_line;
 use phalanx_gossip::member::{MemberId, MemberState};
 use phalanx_node::ProblemCode;
 use phalanx_protocol::QuorumStatus;
@@ -75,33 +79,37 @@ pub(crate) fn run(args: &MembersArgs) -> CommandResult {
     })
 }
 
-type MetadataByMember = BTreeMap<String, MetadataView>;
+/// An entry of `/members` that preserves any fields and states added by a newer node.
+#[derive(Deserialize, Serialize)]
+struct JsonMember {
+    id: String,
+    state: String,
+    #[serde(flatten)]
+    other_fields: Map<String, Value>,
+    #[serde(skip_deserializing)]
+    metadata: Option<BTreeMap<String, String>>,
+}
 
 /// Prints the members that match the filters.
 async fn show(args: &MembersArgs) -> CommandResult {
     let target = &args.target;
     if target.format == OutputFormat::Json {
-        // Use untyped JSON to preserve any fields added by a newer node.
-        let mut members: Vec<Value> = client::get_for_output(target, "/members").await?;
-        let metadata = fetch_metadata(target).await?;
+        let mut members: Vec<JsonMember> = client::get_for_output(target, "/members").await?;
+        let mut metadata = matching_metadata(args, |view| (view.member, view.values)).await?;
         members.retain_mut(|member| {
-            let [id, state] = ["id", "state"].map(|key| member[key].as_str().unwrap_or_default());
-            let metadata = metadata.get(id);
-            let is_shown = args.selects(state, metadata);
-            if let Value::Object(fields) = member {
-                fields.insert("metadata".to_owned(), json!(metadata.map(|it| &it.values)));
-            }
-            is_shown
+            member.metadata = metadata.remove(&member.id);
+            args.selects(&member.state, member.metadata.is_some())
         });
         return print_json(&members);
     }
     let mut topology = settled_topology(target).await?;
-    let metadata = fetch_metadata(target).await?;
+    let cell = |view: MetadataView| (escape_line(&view.member), entries(&view));
+    let metadata = matching_metadata(args, cell).await?;
     topology
         .members
-        .retain(|member| args.selects(member.state.as_str(), metadata.get(&member.id)));
+        .retain(|member| args.selects(member.state.as_str(), metadata.contains_key(&member.id)));
     let table = table(&topology, &metadata);
-    print(&format!(
+    print_verbatim(&format!(
         "{}\n{}{table}",
         topology.cluster,
         quorum_line(&topology)
@@ -115,16 +123,26 @@ async fn warn_if_cut_off(target: &ClientArgs) {
     if let Ok(diagnosis) = client::get::<DiagnosisView>(&target.admin, "/problems").await
         && diagnosis.problems.iter().any(is_cut_off)
     {
-        eprintln!("warning: this node may be cut off, so other members' states may be out of date");
+        print_warning("this node may be cut off, so other members' states may be out of date");
     }
 }
 
-async fn fetch_metadata(target: &ClientArgs) -> Result<MetadataByMember, ClientError> {
-    let views: Vec<MetadataView> = client::get_for_output(target, "/metadata").await?;
-    Ok(views
-        .into_iter()
-        .map(|view| (view.member.clone(), view))
-        .collect())
+/// Fetches the metadata that matches `--metadata`, retaining only the id and the part that `keep`
+/// returns.
+async fn matching_metadata<T>(
+    args: &MembersArgs,
+    keep: impl Fn(MetadataView) -> (String, T),
+) -> Result<BTreeMap<String, T>, ClientError> {
+    let mut kept = BTreeMap::new();
+    client::for_each_metadata(&args.target.admin, None, |view| {
+        let has_entry = |(key, value): &(String, String)| view.values.get(key) == Some(value);
+        if args.metadata.iter().all(has_entry) {
+            let (id, part) = keep(view);
+            kept.insert(id, part);
+        }
+    })
+    .await?;
+    Ok(kept)
 }
 
 /// Fetches the topology, waiting briefly if the node doesn't know its quorum status yet.
@@ -145,12 +163,9 @@ pub(super) async fn settled_topology(target: &ClientArgs) -> Result<TopologyView
 
 impl MembersArgs {
     /// Returns whether a member matches the filters.
-    fn selects(&self, state: &str, metadata: Option<&MetadataView>) -> bool {
-        let has_entry = |(key, value): &(String, String)| {
-            metadata.is_some_and(|metadata| metadata.values.get(key) == Some(value))
-        };
+    fn selects(&self, state: &str, has_matching_metadata: bool) -> bool {
         (self.state.is_empty() || self.state.iter().any(|it| it.as_str() == state))
-            && self.metadata.iter().all(has_entry)
+            && (self.metadata.is_empty() || has_matching_metadata)
     }
 }
 
@@ -190,6 +205,7 @@ async fn wait(args: &MembersArgs, missing: &mut String) -> Result<(), ClientErro
 /// Describes the unmet conditions, or returns an empty string if there are none.
 async fn unmet(args: &MembersArgs) -> Result<String, ClientError> {
     let seen: Vec<MemberView> = client::get(&args.target.admin, "/members").await?;
+    let seen = seen.iter().map(|it| (it.id.as_str(), it.state)).collect();
     let unmet = args
         .until
         .iter()
@@ -205,9 +221,8 @@ async fn unmet(args: &MembersArgs) -> Result<String, ClientError> {
 
 impl MemberWaitCondition {
     /// Describes the mismatch if the member isn't in the expected state.
-    fn unmet(&self, seen: &[MemberView]) -> Option<String> {
-        let member = seen.iter().find(|member| member.id == self.id.as_str());
-        let state = member.map(|member| member.state);
+    fn unmet(&self, seen: &BTreeMap<&str, MemberState>) -> Option<String> {
+        let state = seen.get(self.id.as_str()).copied();
         let word = |state: Option<MemberState>| state.map_or("unknown", MemberState::as_str);
         (state != self.state).then(|| {
             let wanted = word(self.state);
@@ -242,9 +257,14 @@ fn quorum_line(topology: &TopologyView) -> String {
 }
 
 /// Formats a table of the members, including this node's probe results for each.
-fn table(topology: &TopologyView, metadata: &MetadataByMember) -> String {
-    let metadata_of =
-        |member: &MemberView| metadata.get(&member.id).map_or_else(String::new, entries);
+fn table(topology: &TopologyView, metadata: &BTreeMap<String, String>) -> String {
+    let metadata_of = |member: &MemberView| metadata.get(&member.id).cloned().unwrap_or_default();
+    let links: BTreeMap<_, _> = topology.links.iter().map(|it| (&it.member, it)).collect();
+    let suspicions: BTreeMap<_, _> = topology
+        .suspicions
+        .iter()
+        .map(|it| (&it.member, it))
+        .collect();
     let has_metadata = topology
         .members
         .iter()
@@ -253,7 +273,7 @@ fn table(topology: &TopologyView, metadata: &MetadataByMember) -> String {
     let mut pairs = topology.members.windows(2);
     let has_protocols = pairs.any(|pair| pair[0].protocol != pair[1].protocol);
     let rows = members.clone().map(|member| {
-        let link = topology.links.iter().find(|link| link.member == member.id);
+        let link = links.get(&member.id).copied();
         let mut row = vec![
             member.id.clone(),
             member.role.to_string(),
@@ -265,7 +285,7 @@ fn table(topology: &TopologyView, metadata: &MetadataByMember) -> String {
         ];
         row.extend(has_protocols.then(|| member.protocol.to_string()));
         row.extend(has_metadata.then(|| metadata_of(member)));
-        row.push(note(topology, member));
+        row.push(note(member, suspicions.get(&member.id).copied()));
         row
     });
     let mut header = vec![
@@ -303,20 +323,16 @@ fn entries(metadata: &MetadataView) -> String {
         .iter()
         .map(|(key, value)| format!("{key}={value}"));
     let binary = metadata.binary.keys().map(|key| format!("{key}=(binary)"));
-    clip(
+    escape::clipped(
         &texts.chain(binary).collect::<Vec<_>>().join(","),
         METADATA_LEN_MAX,
     )
 }
 
 /// Returns the most important note about a member.
-fn note(topology: &TopologyView, member: &MemberView) -> String {
-    if let Some(accused) = topology
-        .suspicions
-        .iter()
-        .find(|one| one.member == member.id)
-    {
-        return format!("suspected by {}", accused.by.join(", "));
+fn note(member: &MemberView, suspicion: Option<&SuspicionView>) -> String {
+    if let Some(suspicion) = suspicion {
+        return format!("suspected by {}", suspicion.by.join(", "));
     }
     let note = match member {
         MemberView { is_self: true, .. } => "this node",
@@ -335,6 +351,8 @@ fn note(topology: &TopologyView, member: &MemberView) -> String {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
 
     #[test]
@@ -354,7 +372,7 @@ mod tests {
                 "links": [], "suspicions": [],
             });
             let topology = serde_json::from_value(topology).unwrap();
-            table(&topology, &MetadataByMember::new()).to_lowercase()
+            table(&topology, &BTreeMap::new()).to_lowercase()
         };
         assert!(!table([7, 7]).contains("protocol"));
         let mixed = table([7, 8]);

@@ -7,12 +7,19 @@ use std::mem;
 
 use serde_json::Value;
 
+use super::terminal::clip;
 use phalanx_common::{escape_line, needs_escaping};
 
 /// Escapes each line of `text` and joins them with `separator`.
 pub(crate) fn lines(text: &str, separator: &str) -> String {
     let lines: Vec<String> = text.split('\n').map(escape_line).collect();
     lines.join(separator)
+}
+
+/// Escapes `text` onto one line of at most `width` characters.
+pub(crate) fn clipped(text: &str, width: usize) -> String {
+    // Clip first too, to avoid escaping a long text only to discard most of it.
+    clip(&escape_line(&clip(text, width)), width)
 }
 
 /// Applies [`escape_line`] to all strings and keys in `value`.

@@ -6,7 +6,8 @@ use std::process::ExitCode;
 use clap::error::ContextKind;
 
 use super::error::ErrorReport;
-use super::output::warnings;
+use super::escape;
+use super::output::{print_stderr, warnings};
 use super::terminal::wrap;
 use phalanx_config::ConfigError;
 use phalanx_config::schema::table;
@@ -75,7 +76,10 @@ impl CommandError {
 
     /// Formats each warning and error for a terminal.
     pub(crate) fn render(&self) -> impl Iterator<Item = String> {
-        let warnings = self.warnings.iter().map(|text| format!("warning: {text}"));
+        let warnings = self
+            .warnings
+            .iter()
+            .map(|text| escape::lines(&format!("warning: {text}"), "\n"));
         warnings.chain(self.reports.iter().map(ErrorReport::render))
     }
 }
@@ -152,13 +156,14 @@ pub(crate) fn usage(error: &clap::Error) -> CommandResult {
     if let Some(report) = explain_guess(error) {
         return Err(CommandError::usage(report));
     }
+    if error.use_stderr() {
+        // clap would echo an argument's control characters.
+        print_stderr(error.to_string().trim_end());
+        return Err(CommandError::silent(ExitStatus::Usage));
+    }
     // If the terminal is gone, there is nowhere to report that.
     let _ = error.print();
-    if error.use_stderr() {
-        Err(CommandError::silent(ExitStatus::Usage))
-    } else {
-        Ok(())
-    }
+    Ok(())
 }
 
 /// Recognises a newcomer's likely guesses, for which clap's closest spelling would be no help.

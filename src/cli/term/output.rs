@@ -1,6 +1,10 @@
 //! Prints results to standard output, and errors and warnings to standard error.
+//!
+//! Everything printed here is escaped, apart from line breaks. Use `escape_line` on names and paths
+//! to keep them on one line too.
 
 use std::error::Error;
+use std::fmt::Display;
 use std::future::pending;
 use std::io::{self, Write};
 #[cfg(unix)]
@@ -23,9 +27,19 @@ pub(crate) enum OutputFormat {
     Json,
 }
 
+/// Prints a line to standard error.
+pub(crate) fn print_stderr(text: impl Display) {
+    // If standard error is gone, there is nowhere to report that.
+    let _ = writeln!(io::stderr(), "{}", escape::lines(&text.to_string(), "\n"));
+}
+
+pub(crate) fn print_warning(text: impl Display) {
+    print_stderr(format_args!("warning: {text}"));
+}
+
 pub(crate) fn report_warnings(warnings: &[Diagnostic]) {
     for warning in warnings {
-        eprintln!("warning: {warning}");
+        print_warning(warning);
     }
 }
 
@@ -56,11 +70,17 @@ pub(crate) fn print_result<T: Serialize + ?Sized>(
 
 pub(crate) fn print_json<T: Serialize + ?Sized>(value: &T) -> CommandResult {
     let json = serde_json::to_string_pretty(value).expect("responses should serialize to JSON");
-    print(&escape::json(&json))
+    print_verbatim(&escape::json(&json))
 }
 
 /// Prints a result. A closed pipe, as with `| head`, doesn't count as a failure.
 pub(crate) fn print(text: &str) -> CommandResult {
+    print_verbatim(&escape::lines(text, "\n"))
+}
+
+/// Like [`print`], but for text that is already escaped or contains no user input. Its colours and
+/// tabs are kept.
+pub(crate) fn print_verbatim(text: &str) -> CommandResult {
     match writeln!(io::stdout(), "{text}") {
         Ok(()) => Ok(()),
         Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(()),

@@ -3,6 +3,7 @@
 use std::env;
 use std::io::{self, IsTerminal, Write};
 
+use phalanx_common::escape_line;
 use phalanx_gossip::member::MemberState;
 
 /// Moves the cursor to the top left and clears the screen.
@@ -55,7 +56,7 @@ const fn colour(state: MemberState) -> Option<&'static str> {
 
 /// Truncates a line to `width` characters, marking the cut with `…`.
 pub(crate) fn clip(line: &str, width: usize) -> String {
-    if line.chars().count() <= width {
+    if line.chars().nth(width).is_none() {
         return line.to_owned();
     }
     line.chars()
@@ -95,7 +96,7 @@ impl ProgressLine {
     pub(crate) fn update(&mut self, text: &str) {
         if self.current != text && io::stderr().is_terminal() {
             self.current = text.to_owned();
-            let line: String = text.chars().take(LINE_LEN_MAX).collect();
+            let line: String = escape_line(text).chars().take(LINE_LEN_MAX).collect();
             // If the terminal is gone, there is nowhere to report that.
             let _ = write!(io::stderr(), "{ERASE}{line} …");
         }

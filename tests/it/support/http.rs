@@ -30,20 +30,39 @@ pub(crate) fn request_with(
     Ok((head.to_owned(), body.to_owned()))
 }
 
-/// Starts a server that uses `handler` to map each path to a status and body, and returns its
-/// address.
+/// The headers that a node adds to its responses.
+pub(crate) const NODE_HEADERS: &str =
+    "cache-control: no-store\r\nx-content-type-options: nosniff\r\n";
+
+/// Starts a stand-in for a node that uses `handler` to map each path to a status and body, and
+/// returns its address.
 pub(crate) fn serve(handler: impl Fn(&str) -> (u16, String) + Send + 'static) -> String {
+    serve_with_headers(move |head| {
+        let path = head.split(' ').nth(1).unwrap_or_default();
+        let headers = if path.starts_with("/events?") {
+            "content-type: text/event-stream\r\n"
+        } else {
+            NODE_HEADERS
+        };
+        let (status, body) = handler(path);
+        (status, headers, body)
+    })
+}
+
+/// Like `serve`, but `handler` gets the whole request head and also chooses the headers.
+pub(crate) fn serve_with_headers(
+    handler: impl Fn(&str) -> (u16, &'static str, String) + Send + 'static,
+) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap().to_string();
     let respond = move |mut stream: TcpStream| -> io::Result<()> {
         let lines = BufReader::new(&stream).lines().map_while(Result::ok);
         let head: Vec<String> = lines.take_while(|line| !line.is_empty()).collect();
-        let path = head.first().and_then(|line| line.split(' ').nth(1));
-        let (status, body) = handler(path.unwrap_or_default());
+        let (status, headers, body) = handler(&head.join("\n"));
         let length = body.len();
         write!(
             stream,
-            "HTTP/1.1 {status} X\r\ncontent-length: {length}\r\n\r\n{body}"
+            "HTTP/1.1 {status} X\r\n{headers}content-length: {length}\r\n\r\n{body}"
         )
     };
     thread::spawn(move || {

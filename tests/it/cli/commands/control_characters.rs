@@ -1,4 +1,4 @@
-//! Tests that a malicious admin server can't make the CLI print control characters.
+//! Tests that neither a malicious admin server nor a user's text can make the CLI print control characters.
 
 use std::io::{BufRead, BufReader};
 use std::process::{Output, Stdio};
@@ -141,5 +141,32 @@ fn cli_escapes_control_characters_in_event_stream() {
         if format == "json" {
             assert_json_keeps_payload("events --follow", line.as_bytes());
         }
+    }
+}
+
+#[test]
+fn logs_escape_control_characters_in_settings() {
+    for format in ["human", "json"] {
+        let fixture = BrokerFixture::new(1);
+        let mut variables = fixture.variables(0, &BrokerSecurity::Plain, &[]);
+        let unknown = format!("ZEEBE_BROKER_CLUSTER_{PAYLOAD}");
+        variables.push((&unknown, "1".to_owned()));
+        variables.push(("ZEEBE_BROKER_CLUSTER_CLUSTERNAME", PAYLOAD.to_owned()));
+        let broker = fixture.start_with_args(0, &variables, &["--log-format", format]);
+        let log = broker.process.wait_for_stderr("broker started");
+        assert_escaped("broker", log.as_bytes());
+        if format == "json" {
+            let started = log.lines().find(|line| line.contains("broker started"));
+            assert_json_keeps_payload("broker", started.unwrap().as_bytes());
+        }
+    }
+}
+
+#[test]
+fn usage_errors_escape_control_characters() {
+    let word = PAYLOAD.replace('\n', "");
+    for args in [&[&*word][..], &["members", "--state", &word]] {
+        let output = phalanx(&[]).args(args).output().unwrap();
+        assert_escaped(args[0], &output.stderr);
     }
 }

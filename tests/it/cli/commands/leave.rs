@@ -5,6 +5,7 @@ use std::net::TcpListener;
 use std::thread;
 
 use crate::cli::fixture::{phalanx, run};
+use crate::support::http::NODE_HEADERS;
 
 /// The port accepts the request, reports that the node is unhealthy and then stays open in silence.
 #[test]
@@ -17,7 +18,11 @@ fn leave_fails_while_port_stays_open() {
             let (mut stream, _) = server.accept().unwrap();
             let mut head = BufReader::new(&stream).lines().map_while(Result::ok);
             head.find(String::is_empty);
-            write!(stream, "HTTP/1.1 {status}\r\ncontent-length: 0\r\n\r\n").unwrap();
+            write!(
+                stream,
+                "HTTP/1.1 {status}\r\n{NODE_HEADERS}content-length: 0\r\n\r\n"
+            )
+            .unwrap();
         }
     });
     let (code, text, errors) = run(phalanx(&[]).args(["leave", "--admin", &admin]));

@@ -47,9 +47,11 @@ fn metadata_set_by_cli_reaches_other_members() {
     assert_eq!((shown.len(), &shown[0]["version"]), (1, &0.into()));
     let (code, out, _) = fixture.run_admin(0, &["metadata", "remove", "zone/a b"]);
     assert!(code == Some(0) && !out.contains("Zürich"), "{out}");
-    let (code, _, err) = fixture.run_admin(0, &["metadata", "set", &"k".repeat(129), "x"]);
-    assert_eq!(code, Some(1));
-    assert!(err.contains("1 to 128 bytes, got 129"), "{err}");
+    for len in [129, 30_000] {
+        let (code, _, err) = fixture.run_admin(0, &["metadata", "set", &"k".repeat(len), "x"]);
+        assert_eq!(code, Some(1));
+        assert!(err.contains(&format!("1 to 128 bytes, got {len}")), "{err}");
+    }
 
     // Options can come before the subcommand, and the value can be piped in.
     let admin = format!("127.0.0.1:{}", fixture.admin_port(0));

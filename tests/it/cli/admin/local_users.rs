@@ -1,0 +1,76 @@
+//! Tests which local users can change a node that has no management token.
+
+use std::process::Command;
+
+use phalanx_test_support::{isolated_command, require, skip};
+
+use crate::cli::fixture::{BrokerFixture, BrokerSecurity, TIMEOUT, run};
+use crate::support::{ChildProcess, wait_until};
+
+const PHALANX: &str = env!("CARGO_BIN_EXE_phalanx");
+const ROOT: u32 = 0;
+const OWNER: u32 = 61_940;
+const OTHER: u32 = 61_941;
+
+/// Runs `program` as `uid`, with a capability that lets it access the binary and its files.
+fn as_user(uid: u32, program: &str) -> Command {
+    let mut command = isolated_command("setpriv");
+    command.arg(format!("--reuid={uid}")).args([
+        "--inh-caps=+dac_override",
+        "--ambient-caps=+dac_override",
+        program,
+    ]);
+    command
+}
+
+#[test]
+#[ignore = "needs root; run by `.ci/run root`"]
+fn only_root_and_own_user_can_change_node() {
+    if !require("setpriv") || !require("bash") {
+        return;
+    }
+    if run(&mut as_user(OTHER, "true")).0 != Some(0) {
+        return skip("the permission to switch users");
+    }
+    let fixture = BrokerFixture::new(1);
+    let mut command = as_user(OWNER, PHALANX);
+    let variables = fixture.variables(0, &BrokerSecurity::Plain, &[]);
+    command.arg("broker").envs(variables);
+    let mut broker = ChildProcess::spawn("broker", &mut command, fixture.directory());
+    let call = |uid, words: &str| {
+        let mut command = as_user(uid, PHALANX);
+        command.env("PHALANX_ADMIN", fixture.admin_url(0));
+        let (code, _, err) = run(command.args(words.split(' ')));
+        (code == Some(0)).then_some(()).ok_or(err)
+    };
+    wait_until("the node is ready", TIMEOUT, || call(OTHER, "ready"));
+
+    for uid in [OWNER, ROOT] {
+        assert_eq!(call(uid, "metadata set role a"), Ok(()));
+    }
+    for words in ["members", "metadata", "events", "doctor"] {
+        assert_eq!(call(OTHER, words), Ok(()));
+    }
+    for words in [
+        "metadata set role b",
+        "metadata remove role",
+        "forget 1",
+        "certs reload --no-overlap",
+        "leave",
+    ] {
+        let error = call(OTHER, words).unwrap_err();
+        assert!(error.contains("use sudo"), "{words}: {error}");
+    }
+
+    // Pause the node, so that it only sees the request once Linux lists the closed socket as root's.
+    broker.stop();
+    let port = fixture.admin_port(0);
+    let script = format!(r"printf 'POST /leave HTTP/1.0\r\n\r\n' > /dev/tcp/127.0.0.1/{port}");
+    assert_eq!(run(as_user(OTHER, "bash").args(["-c", &script])).0, Some(0));
+    broker.signal("CONT");
+    assert_eq!(call(OWNER, "metadata remove role"), Ok(()));
+    assert_eq!(call(OTHER, "ready"), Ok(()));
+
+    assert_eq!(call(OWNER, "leave"), Ok(()));
+    assert_eq!(broker.wait(TIMEOUT).code(), Some(0));
+}
