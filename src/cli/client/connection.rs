@@ -26,6 +26,7 @@ use super::{ClientError, ClientErrorKind, WRONG_PORT_HELP};
 use crate::term::error::ErrorReport;
 use crate::term::output::one_line;
 use phalanx_node::TokenSource;
+use phalanx_node::runtime::system::SystemTcpStream;
 use phalanx_protocol::crypto::Token;
 use phalanx_trust::read_certificates;
 
@@ -79,6 +80,7 @@ pub(super) async fn open(
             (MANAGEMENT_SERVER_ADDRESS)";
         ClientErrorKind::NoResponse(ErrorReport::new(error.to_string(), help))
     })?;
+    let stream = SystemTcpStream::from(stream);
     let Some(config) = config else {
         return http_handshake(stream).await;
     };
