@@ -4,6 +4,8 @@ use std::fmt;
 use std::net::{Ipv6Addr, SocketAddr};
 use std::str::FromStr;
 
+use phalanx_common::needs_escaping;
+
 /// An address used to join a cluster, often called a seed node.
 ///
 /// A contact point is a host name or IP address plus a TCP port, written as `host:port`. IPv6
@@ -69,6 +71,12 @@ pub enum ContactPointError {
     /// An IPv6 address is missing its brackets.
     #[error("IPv6 addresses must be enclosed in brackets, as in [::1]:26502")]
     Unbracketed,
+    /// An IPv6 address has a zone, as in `[fe80::1%eth0]:26502`.
+    #[error(
+        "IPv6 zones are not supported, because members pass addresses on to other machines; use a \
+         global or unique local address"
+    )]
+    Zone,
 }
 
 /// Error returned when a string is not a valid host.
@@ -125,7 +133,7 @@ pub fn parse_host(text: &str) -> Result<&str, HostError> {
 /// Returns whether `text` is an IPv6 address, optionally with a zone as in `fe80::1%eth0`.
 fn is_ipv6(text: &str) -> bool {
     let (address, zone) = text.split_once('%').unwrap_or((text, "0"));
-    !zone.is_empty() && address.parse::<Ipv6Addr>().is_ok()
+    !zone.is_empty() && !zone.contains(needs_escaping) && address.parse::<Ipv6Addr>().is_ok()
 }
 
 /// Returns whether `text` looks like an attempt to list several contact points.
@@ -177,6 +185,9 @@ impl FromStr for ContactPoint {
         let host = parse_host(name)
             .map_err(ContactPointError::Host)?
             .to_owned();
+        if host.contains('%') {
+            return Err(ContactPointError::Zone);
+        }
         match port.parse() {
             Ok(number) if number > 0 && !port.starts_with('+') => Ok(Self { host, port: number }),
             _ => Err(ContactPointError::Port {
@@ -215,7 +226,6 @@ mod tests {
             ("127.0.0.1:26502", "127.0.0.1", 26_502),
             ("broker-0.zeebe.svc:1", "broker-0.zeebe.svc", 1),
             ("[::1]:26502", "::1", 26_502),
-            ("[fe80::1%eth0]:26502", "fe80::1%eth0", 26_502),
             ("my_host:65535", "my_host", 65_535),
         ] {
             let point: ContactPoint = text.parse().unwrap();
@@ -266,6 +276,8 @@ mod tests {
             ("a:1\nb:2", "comma-separated list"),
             ("a:1?token=x", "nothing after the port"),
             ("a:1/?token=x", "nothing after the port"),
+            ("[fe80::1%eth0]:1", "zones are not supported"),
+            ("[fe80::1%2]:1", "zones are not supported"),
             ("[broker]:1", "valid IPv6 address"),
             ("tls://broker-0:26502", "without the tls:// prefix"),
             ("t0k3n@broker-0:26502", "before @ as a join token"),
