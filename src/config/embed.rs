@@ -15,7 +15,7 @@ use phalanx_node::NodeBuilder;
 /// loaded values. Warnings are logged with `tracing`, for example if a setting is unknown or the
 /// builder overrides a restriction such as the join token.
 ///
-/// The settings may enable TLS without naming a certificate, in which case the node won't start
+/// The settings may ask for TLS without naming a certificate, in which case the node won't start
 /// unless you call [`NodeBuilder::credentials`]. Loaded identity rules and revocations apply
 /// whichever credentials the node uses.
 ///

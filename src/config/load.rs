@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use crate::admin::AdminConfig;
 use crate::diagnostic::{ConfigError, Diagnostic, Diagnostics};
-use crate::schema::{Setting, SettingSpec, table};
+use crate::schema::{Setting, SettingSpec};
 use crate::settings::ResolvedSettings;
 use crate::source::origin::SettingSource;
 use crate::source::read_text;
@@ -53,8 +53,8 @@ impl LoadedConfig {
 
 /// Loads the configuration for the role given by `section`, with `environment` overriding `file`.
 ///
-/// Settings for the other role have no effect. Unknown names produce warnings, or errors if they
-/// look security-related.
+/// Unknown names and the other role's settings have no effect. They are errors if they ask for a
+/// protection that this node wouldn't get.
 ///
 /// # Errors
 ///
@@ -203,10 +203,8 @@ fn resolve(
     overrides.retain(|raw| !has_flag(raw));
     overrides.extend(from_flags);
     let settings = ResolvedSettings::resolve(section, from_file, &overrides, &mut diagnostics);
-    let is_switch_set = settings.setting(&table::TLS_ENABLED).is_explicit();
-    for unknown in std::mem::take(&mut diagnostics.unknown) {
-        unknown.report(section, is_switch_set, &mut diagnostics);
-    }
+    diagnostics.report_unknown(section, &settings);
+    diagnostics.check_other_role(section, &settings);
     validate::check_sources(section, &mut diagnostics);
     diagnostics.discard_unused();
     let source_warnings = diagnostics.warnings.len();
@@ -233,7 +231,8 @@ fn resolve(
     })
 }
 
-/// Returns this process's environment variables, replacing any invalid UTF-8.
+/// Returns this process's environment variables, replacing invalid UTF-8 with U+FFFD, which
+/// no setting accepts.
 pub fn environment() -> impl Iterator<Item = (String, String)> {
     std::env::vars_os().map(|(name, value)| {
         let text = |part: std::ffi::OsString| part.to_string_lossy().into_owned();

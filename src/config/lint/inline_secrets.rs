@@ -88,7 +88,8 @@ mod tests {
 
     fn load_with(name: &str, value: &str) -> Result<LoadedConfig, ConfigError> {
         let variable = (name.to_owned(), value.to_owned());
-        load(Role::Broker, None, std::iter::once(variable))
+        let switch = (format!("{SECURITY}ENABLED"), "false".to_owned());
+        load(Role::Broker, None, [switch, variable].into_iter())
     }
 
     #[test]

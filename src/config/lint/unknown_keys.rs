@@ -8,7 +8,10 @@
 use super::wording::suggestion;
 use crate::diagnostic::{Diagnostic, Diagnostics};
 use crate::schema::{self, Group, SettingKey, SettingKeySpelling, SettingSpec, normalize, table};
+use crate::settings::ResolvedSettings;
 use crate::source::origin::SettingSource;
+use crate::source::{flatten, yaml};
+use crate::value::parse;
 use phalanx_gossip::member::Role;
 
 // Names in these tables are normalized to lower case without separators.
@@ -63,9 +66,11 @@ const LOGIN_SECTIONS: [&str; 9] = [
 /// Zeebe's client-facing listeners. Their `host` and `port` must not be mistaken for misplaced
 /// Phalanx settings.
 const CLIENT_NETWORK_SECTIONS: [&str; 2] = ["zeebegatewaynetwork", "zeebebrokergatewaynetwork"];
+/// The Spring setting whose value is more configuration.
+const SPRING_JSON: &str = "springapplicationjson";
 /// Spring settings that import more configuration, which could include the TLS switch.
 const SPRING_SOURCES: [&str; 5] = [
-    "springapplicationjson",
+    SPRING_JSON,
     "springconfigadditionallocation",
     "springconfigimport",
     "springconfiglocation",
@@ -89,10 +94,64 @@ const SECTION_WORDS: [&str; 15] = [
     "tls",
     "zeebe",
 ];
+/// The words that, together with section words, make up a guess at the TLS switch's name.
+const SWITCH_WORDS: [&str; 8] = [
+    "enabled",
+    "enable",
+    "internal",
+    "mtls",
+    "required",
+    "require",
+    "transportlayer",
+    "use",
+];
 /// Words that happen to form "ssl" in names such as `processLimit` and `accessLog`.
 const FALSE_SSL_WORDS: [&str; 4] = ["access", "address", "class", "process"];
 /// The maximum edit distance that counts as a typo.
 const TYPO_DISTANCE_MAX: usize = 2;
+
+/// The maximum number of unknown names, each of which is compared with every setting.
+const UNKNOWN_NAMES_MAX: usize = 4_096;
+
+impl Diagnostics {
+    /// Records a name that Phalanx doesn't read, along with any names in Spring's inline JSON.
+    pub(crate) fn note_unknown(&mut self, name: &str, value: &str, source: &SettingSource) {
+        self.push_unknown(name, value, source);
+        if normalize(name) != SPRING_JSON || !value.trim_start().starts_with('{') {
+            return;
+        }
+        let tree = yaml::parse(value).ok();
+        let Some(leaves) = tree.as_ref().and_then(|tree| flatten::leaves(tree).ok()) else {
+            let text = "contains invalid JSON, which could hide security settings";
+            let error = Diagnostic::new(None, source, text, "remove it, since Phalanx ignores it");
+            return self.errors.push(error);
+        };
+        for leaf in leaves {
+            self.push_unknown(&leaf.path, leaf.text, source);
+        }
+    }
+
+    fn push_unknown(&mut self, name: &str, value: &str, source: &SettingSource) {
+        if self.unknown.len() <= UNKNOWN_NAMES_MAX {
+            self.unknown.extend(UnknownName::new(name, value, source));
+        }
+    }
+
+    /// Adds an error or a warning for each unknown name.
+    pub(crate) fn report_unknown(&mut self, role: Role, settings: &ResolvedSettings) {
+        let unknown = std::mem::take(&mut self.unknown);
+        if let Some(UnknownName { source, .. }) = unknown.get(UNKNOWN_NAMES_MAX) {
+            let text = format!("more than {UNKNOWN_NAMES_MAX} names are unknown");
+            let remedy = "give Phalanx a configuration of its own";
+            return self
+                .errors
+                .push(Diagnostic::new(None, source, text, remedy));
+        }
+        for name in unknown {
+            name.report(role, settings, self);
+        }
+    }
+}
 
 /// A key or variable that isn't in the schema. Its value isn't kept, as it may be a secret.
 #[derive(Debug)]
@@ -104,11 +163,13 @@ pub(crate) struct UnknownName {
     source: SettingSource,
     /// Whether the value would carry a join token if it were a contact point.
     has_token: bool,
+    /// Whether the value would leave a switch off.
+    is_false: bool,
 }
 
 impl UnknownName {
     /// Returns `None` for a variable that has nothing to do with Phalanx, such as `HOME`.
-    pub(crate) fn new(name: &str, value: &str, source: &SettingSource) -> Option<Self> {
+    fn new(name: &str, value: &str, source: &SettingSource) -> Option<Self> {
         let mut normalized = normalize(name);
         // Drop any list index.
         normalized.truncate(
@@ -127,6 +188,7 @@ impl UnknownName {
             normalized,
             source: source.clone(),
             has_token: value.contains('@'),
+            is_false: value.trim().is_empty() || parse::boolean(value.trim()) == Some(false),
         };
         let is_relevant = source.is_file()
             || unknown.is_in(&PRODUCTS)
@@ -136,7 +198,7 @@ impl UnknownName {
     }
 
     /// Adds an error or a warning for this name.
-    pub(crate) fn report(&self, role: Role, is_switch_set: bool, diagnostics: &mut Diagnostics) {
+    fn report(&self, role: Role, settings: &ResolvedSettings, diagnostics: &mut Diagnostics) {
         let intended = self
             .nested_key(role)
             .or_else(|| self.misplaced_key(role))
@@ -144,6 +206,7 @@ impl UnknownName {
             .or_else(|| self.resembled_guard(role));
         let hint = intended.map(|key| self.did_you_mean(key));
         let switch = table::TLS_ENABLED.key(self.named_role().unwrap_or(role));
+        let own_switch = settings.setting(&table::TLS_ENABLED);
         let (is_error, remedy) = if self.is_near_token() {
             let fallback = || self.did_you_mean(self.token_key(role));
             (true, hint.unwrap_or_else(fallback))
@@ -157,7 +220,7 @@ impl UnknownName {
             let remedy =
                 format!("it only applies to Zeebe clients; for TLS between nodes, set {switch}");
             (false, remedy)
-        } else if !is_switch_set && self.may_enable_tls(intended) {
+        } else if !own_switch.is_explicit() && self.may_enable_tls(intended) {
             let switch = suggestion(&self.source, table::TLS_ENABLED.key(role));
             let remedy = match hint {
                 Some(hint) if intended.is_some_and(SettingKey::is_tls_switch) => {
@@ -169,6 +232,13 @@ impl UnknownName {
                      anyone join)"
                 ),
             };
+            (true, remedy)
+        } else if !settings.get(&table::TLS_ENABLED) && self.asks_for_tls(intended) {
+            let remedy = format!(
+                "it asks for TLS, but {} turns TLS off; set {} to true, or remove this setting",
+                own_switch.source,
+                own_switch.name(&self.source)
+            );
             (true, remedy)
         } else {
             (
@@ -197,8 +267,11 @@ impl UnknownName {
 
     /// Returns whether the name is in a security section, even a misspelled one.
     ///
-    /// A misspelled TLS switch doesn't count, because it is harmless once the real switch is set.
+    /// A misspelled TLS switch doesn't count, because it is harmless if the real switch agrees.
     fn is_in_security_section(&self) -> bool {
+        if schema::find_key(&self.name).is_some_and(SettingKey::is_tls_switch) {
+            return false;
+        }
         let is_inside = |key: &SettingKey| key.spec.group.guards_access() && !key.is_tls_switch();
         self.is_in(&SECURITY_SECTIONS) || self.misspelled.is_some_and(is_inside)
     }
@@ -217,7 +290,7 @@ impl UnknownName {
     /// token such as `zeebe.broker.data.backup.azure.sasToken`.
     fn is_near_token(&self) -> bool {
         let rest = strip_sections(&self.normalized);
-        let is_close = |name| edit_distance(rest, name) <= TYPO_DISTANCE_MAX;
+        let is_close = |name| is_typo(rest, name);
         [
             "token",
             "tokenfile",
@@ -262,6 +335,19 @@ impl UnknownName {
             || intended.is_some_and(SettingKey::is_tls_switch)
             || ((self.is_in(&PRODUCTS) || is_ours) && mentions_tls(&self.name))
             || (!self.is_management() && self.leading_parts().any(mentions_tls))
+    }
+
+    /// Returns whether this can only be an attempt to enable TLS between nodes, unlike a name that
+    /// merely mentions TLS.
+    fn asks_for_tls(&self, intended: Option<&SettingKey>) -> bool {
+        let name = self.normalized.as_str();
+        let words = [&SECTION_WORDS[..], &SWITCH_WORDS].concat();
+        let is_guess = mentions_tls(&self.name) && strip_words(name, &words).is_empty();
+        // Camunda's name since version 8.8, however it is indented.
+        let is_newer_name = name.contains("transportlayersecurity") && name.ends_with("enabled");
+        let is_switch =
+            is_guess || is_newer_name || intended.is_some_and(SettingKey::is_tls_switch);
+        is_switch && !self.is_false && !self.is_management()
     }
 
     /// Returns the parts of a dotted name, up to and including the first that isn't a section word.
@@ -350,10 +436,9 @@ impl UnknownName {
         let is_match = |key: &&SettingKey| {
             let first_part = normalize(key.spec.name.split('.').next().unwrap_or_default());
             let stem = first_part.trim_end_matches("path");
-            let is_typo = |word: &str| edit_distance(rest, word) <= TYPO_DISTANCE_MAX;
             let is_close = rest.starts_with(stem)
-                || is_typo(stem)
-                || is_typo(&normalize(key.spec.name))
+                || is_typo(rest, stem)
+                || is_typo(rest, &normalize(key.spec.name))
                 || name.contains(&format!("security{stem}"))
                 || (self.is_in(&["zeebe"]) && name.ends_with(&normalize(key.spec.name)));
             let is_unambiguous = self.is_in(&OWN_SECTIONS) || OWN_WORDS.contains(&stem);
@@ -393,7 +478,13 @@ fn misspelled_key(name: &str) -> Option<&'static SettingKey> {
 /// them saves most of the work.
 fn edit_distance(a: &str, b: &str) -> usize {
     let common = a.bytes().zip(b.bytes()).take_while(|(a, b)| a == b).count();
-    strsim::osa_distance(&a[common..], &b[common..])
+    // Unlike keys, variables can be of any length.
+    let [a, b] = [a, b].map(|name| &name[common..name.len().min(flatten::NAME_LEN_MAX)]);
+    strsim::osa_distance(a, b)
+}
+
+fn is_typo(a: &str, b: &str) -> bool {
+    a.len().abs_diff(b.len()) <= TYPO_DISTANCE_MAX && edit_distance(a, b) <= TYPO_DISTANCE_MAX
 }
 
 fn is_token(key: &SettingKey) -> bool {
@@ -413,11 +504,12 @@ fn mentions_tls(name: &str) -> bool {
 }
 
 /// Strips all leading section words from a normalized name.
-fn strip_sections(mut name: &str) -> &str {
-    while let Some(rest) = SECTION_WORDS
-        .iter()
-        .find_map(|word| name.strip_prefix(word))
-    {
+fn strip_sections(name: &str) -> &str {
+    strip_words(name, &SECTION_WORDS)
+}
+
+fn strip_words<'n>(mut name: &'n str, words: &[&str]) -> &'n str {
+    while let Some(rest) = words.iter().find_map(|word| name.strip_prefix(word)) {
         name = rest;
     }
     name

@@ -3,14 +3,6 @@
 use crate::schema::SettingKey;
 use crate::source::origin::SettingSource;
 
-/// Returns the name for use as a message prefix, or an empty string if the source already shows it.
-pub(crate) fn name_prefix(source: &SettingSource, name: &str) -> String {
-    match source {
-        SettingSource::Environment { variable } if variable == name => String::new(),
-        _ => format!("{name} "),
-    }
-}
-
 /// Spells `key` as a variable or a path, matching the style used at `source`.
 pub(crate) fn suggestion<'k>(source: &SettingSource, key: &'k SettingKey) -> &'k str {
     match source {

@@ -116,7 +116,12 @@ impl SettingKey {
     /// These values must never be dropped silently, whether through a typo or by being set only for
     /// the other role.
     pub(crate) fn guards_access(&self) -> bool {
-        self.spec.sensitivity() == Sensitivity::GuardsAccess
+        self.is_admission() || self.spec.sensitivity() == Sensitivity::GuardsAccess
+    }
+
+    /// Returns whether the key restricts who is admitted, as a token or an identity rule does.
+    pub(crate) fn is_admission(&self) -> bool {
+        self.spec.sensitivity() == Sensitivity::Admission
     }
 
     /// Returns whether the key only takes effect when TLS is enabled between nodes.
@@ -168,6 +173,11 @@ impl Setting {
     /// Returns whether the setting was configured, rather than left at its default.
     pub(crate) fn is_explicit(&self) -> bool {
         !self.source.is_default()
+    }
+
+    /// Returns whether the value is the default, whether or not it was written out.
+    pub(crate) fn has_default_value(&self) -> bool {
+        self.values().eq(Self::default_of(self.key).values())
     }
 
     pub(crate) fn values(&self) -> impl Iterator<Item = &SettingValue> {

@@ -9,6 +9,7 @@ mod row;
 #[rustfmt::skip]
 pub mod table;
 
+use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
 pub(crate) use crate::spelling::normalize;
@@ -79,16 +80,16 @@ pub(super) fn names() -> &'static [SettingKeySpelling] {
 /// Looks up a path or a variable in any spelling. A list element is written as `list[0]`, `LIST_0`
 /// or `LIST_0_`.
 pub(super) fn find(name: &str) -> Option<SettingKeyMatch> {
+    static BY_NAME: LazyLock<BTreeMap<&str, &SettingKey>> =
+        LazyLock::new(|| names().iter().map(|it| (&*it.normalized, it.key)).collect());
     let normalized = normalize(name);
     let list = normalized.trim_end_matches(|c: char| c.is_ascii_digit());
-    let index: Option<usize> = normalized[list.len()..].parse().ok();
-    names().iter().find_map(|name| {
-        let is_element = name.key.spec.is_list && index.is_some() && name.normalized == list;
-        (is_element || name.normalized == normalized).then_some(SettingKeyMatch {
-            key: name.key,
-            index,
-        })
-    })
+    let key = *BY_NAME.get(list)?;
+    let index = match &normalized[list.len()..] {
+        "" => None,
+        digits => Some(digits.parse().ok().filter(|_| key.spec.is_list)?),
+    };
+    Some(SettingKeyMatch { key, index })
 }
 
 /// Returns the keys nested anywhere below `path`, which is empty for the top level.
@@ -127,8 +128,6 @@ impl SettingSpec {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeMap;
-
     use super::*;
     use crate::value::kind::ValueKind;
 

@@ -69,6 +69,9 @@ pub(super) enum Sensitivity {
     Ordinary,
     /// The node could become less secure without anyone noticing.
     GuardsAccess,
+    /// Like `GuardsAccess`, for a setting that restricts who is admitted. Its default admits the
+    /// most.
+    Admission,
     /// The setting enables TLS or supplies its credentials. The TLS switch has its own checks, and
     /// a node won't start without its credentials.
     TlsSetup,
@@ -222,6 +225,11 @@ impl<T, S: Shape> Row<T, S> {
 
     pub(super) const fn guards_access(mut self) -> Self {
         self.spec.sensitivity = Some(Sensitivity::GuardsAccess);
+        self
+    }
+
+    pub(super) const fn admission(mut self) -> Self {
+        self.spec.sensitivity = Some(Sensitivity::Admission);
         self
     }
 

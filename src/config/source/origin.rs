@@ -7,6 +7,8 @@ use std::sync::Arc;
 use serde::ser::SerializeStruct;
 use serde::{Serialize, Serializer};
 
+use phalanx_common::escape_line;
+
 /// Where a value came from. Variants are listed in order of increasing precedence.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SettingSource {
@@ -77,8 +79,10 @@ impl fmt::Display for SettingSource {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Default => f.write_str("default"),
-            Self::File { file, at } => write!(f, "{}:{at}", file.display()),
-            Self::Environment { variable } => write!(f, "environment variable {variable}"),
+            Self::File { file, at } => write!(f, "{}:{at}", escape_line(&file.to_string_lossy())),
+            Self::Environment { variable } => {
+                write!(f, "environment variable {}", escape_line(variable))
+            }
             Self::Flag { flag } => write!(f, "flag {flag}"),
         }
     }

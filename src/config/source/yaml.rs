@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 
 use granit_parser::{Event, Parser, ScalarStyle, ScanError, Span, StrInput};
 
+pub use super::document::document;
 use super::origin::FilePosition;
 
 /// A node in a YAML tree.
@@ -56,9 +57,9 @@ const SIZE_MAX: usize = 16 << 20;
 const NODE_SIZE: usize = 168;
 const DEPTH_MAX: usize = 64;
 
-/// Parses a single YAML document. Empty input is parsed as null.
+/// Parses a file's only non-empty [`document`]. Empty input is parsed as null.
 pub fn parse(text: &str) -> Result<YamlNode, YamlSyntaxError> {
-    YamlTreeBuilder::new(text).document()
+    YamlTreeBuilder::new(&document(text)?).root()
 }
 
 struct YamlTreeBuilder<'t> {
@@ -76,7 +77,7 @@ impl<'t> YamlTreeBuilder<'t> {
         }
     }
 
-    fn document(mut self) -> Result<YamlNode, YamlSyntaxError> {
+    fn root(mut self) -> Result<YamlNode, YamlSyntaxError> {
         let mut root = None;
         loop {
             let (event, span) = self.next()?;
@@ -84,7 +85,7 @@ impl<'t> YamlTreeBuilder<'t> {
                 Event::StreamStart | Event::DocumentStart(..) | Event::DocumentEnd => {}
                 Event::StreamEnd => break,
                 _ if root.is_some() => {
-                    return Err(syntax(&span, "unexpected second document"));
+                    return Err(syntax(&span, "unexpected second document; merge the two"));
                 }
                 event => root = Some(self.node(event, &span, 0)?),
             }
@@ -103,9 +104,7 @@ impl<'t> YamlTreeBuilder<'t> {
         span: &Span,
         depth: usize,
     ) -> Result<YamlNode, YamlSyntaxError> {
-        if depth > DEPTH_MAX {
-            return Err(syntax(span, "nesting is too deep"));
-        }
+        check_depth(depth, span)?;
         let (anchor, content) = match event {
             Event::Scalar(text, style, anchor, _) => {
                 self.charge(text.len(), span)?;
@@ -113,7 +112,7 @@ impl<'t> YamlTreeBuilder<'t> {
             }
             Event::SequenceStart(_, anchor, _) => (anchor, self.sequence(depth)?),
             Event::MappingStart(_, anchor, _) => (anchor, self.mapping(depth)?),
-            Event::Alias(anchor) => return self.alias(anchor, span),
+            Event::Alias(anchor) => return self.alias(anchor, span, depth),
             _ => return Err(syntax(span, "expected a value")),
         };
         self.charge(NODE_SIZE, span)?;
@@ -176,10 +175,16 @@ impl<'t> YamlTreeBuilder<'t> {
         Ok(YamlContent::Mapping(entries))
     }
 
-    fn alias(&mut self, anchor: usize, span: &Span) -> Result<YamlNode, YamlSyntaxError> {
+    fn alias(
+        &mut self,
+        anchor: usize,
+        span: &Span,
+        depth: usize,
+    ) -> Result<YamlNode, YamlSyntaxError> {
         let Some(node) = self.anchors.get(&anchor) else {
             return Err(syntax(span, "alias refers to its own anchor"));
         };
+        check_depth(depth + node.height(), span)?;
         let node = node.clone();
         self.charge(node.size(), span)?;
         Ok(node)
@@ -188,7 +193,12 @@ impl<'t> YamlTreeBuilder<'t> {
     fn charge(&mut self, more: usize, span: &Span) -> Result<(), YamlSyntaxError> {
         self.size += more;
         if self.size > SIZE_MAX {
-            Err(syntax(span, "document is too large"))
+            let message = format!(
+                "document is too large (over {} MiB or {} values, counting each use of an alias)",
+                SIZE_MAX >> 20,
+                SIZE_MAX / NODE_SIZE
+            );
+            Err(syntax(span, &message))
         } else {
             Ok(())
         }
@@ -208,6 +218,16 @@ impl<'t> YamlTreeBuilder<'t> {
 }
 
 impl YamlNode {
+    /// Returns how many levels are nested below this node.
+    fn height(&self) -> usize {
+        let below = match &self.content {
+            YamlContent::Mapping(entries) => entries.iter().map(|(_, node)| node.height()).max(),
+            YamlContent::Null | YamlContent::Scalar(_) => None,
+            YamlContent::Sequence(items) => items.iter().map(Self::height).max(),
+        };
+        below.map_or(0, |height| height + 1)
+    }
+
     /// Estimates the tree's memory usage, in bytes.
     fn size(&self) -> usize {
         let below = match &self.content {
@@ -234,6 +254,14 @@ impl From<ScanError> for YamlSyntaxError {
             message: error.info(),
         }
     }
+}
+
+fn check_depth(depth: usize, span: &Span) -> Result<(), YamlSyntaxError> {
+    if depth > DEPTH_MAX {
+        let message = format!("nesting is too deep (over {DEPTH_MAX} levels)");
+        return Err(syntax(span, &message));
+    }
+    Ok(())
 }
 
 /// Applies a `<<` merge key, whose value is a mapping or a list of mappings.
@@ -381,7 +409,7 @@ mod tests {
             let items = vec![below; 10].join(", ");
             text += &format!("a{level}: &a{level} [{items}]\n");
         }
-        assert_eq!(parse(&text).unwrap_err().message, TOO_LARGE);
+        assert!(parse(&text).unwrap_err().message.starts_with(TOO_LARGE));
         // Long strings and keys are charged every time they are used.
         let long = "x".repeat(1 << 20);
         for (first, alias) in [
@@ -389,10 +417,10 @@ mod tests {
             (format!("&a {{? {long} : 1}}"), "*a"),
         ] {
             let text = format!("[{first}{}]", format!(", {alias}").repeat(1_000));
-            assert_eq!(parse(&text).unwrap_err().message, TOO_LARGE);
+            assert!(parse(&text).unwrap_err().message.starts_with(TOO_LARGE));
         }
         let deep = "&a [".repeat(DEPTH_MAX) + &long + &"]".repeat(DEPTH_MAX);
-        assert_eq!(parse(&deep).unwrap_err().message, TOO_LARGE);
+        assert!(parse(&deep).unwrap_err().message.starts_with(TOO_LARGE));
     }
 
     /// This would take minutes if duplicate detection were quadratic.

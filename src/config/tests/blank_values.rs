@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use super::{SECTIONS, load_values, load_yaml};
+use super::{SECTIONS, load_values, load_yaml, other_value};
 use crate::schema::{self, table};
 use crate::{FlagValue, load_with_flags};
 use phalanx_gossip::member::Role;
@@ -123,6 +123,22 @@ fn blank_list_element_is_error_or_warning() {
 fn blank_section_of_other_role_is_ignored() {
     let path = "zeebe.gateway.cluster.security";
     assert_verdict(Role::Broker, path, "", Verdict::Accepted);
+}
+
+#[test]
+fn blank_variable_cannot_discard_file_value() {
+    for role in SECTIONS {
+        for key in schema::keys_of(role) {
+            let yaml = format!("{}: '{}'", key.path, other_value(key));
+            for value in BLANK_VARIABLES {
+                let error = load_values(role, &yaml, &[(&key.variable, value)]).unwrap_err();
+                let expected = format!("{}: is empty", key.variable);
+                assert!(error.contains(&expected), "{error}");
+            }
+        }
+    }
+    let variable = [("ZEEBE_BROKER_CLUSTER_NODEID", "")];
+    load_values(Role::Broker, "zeebe.broker.cluster.nodeId:", &variable).unwrap();
 }
 
 #[test]

@@ -3,6 +3,7 @@
 pub(crate) mod contact_point;
 pub(crate) mod duration;
 pub(crate) mod kind;
+pub(crate) mod list;
 pub(crate) mod parse;
 pub(crate) mod typed;
 

@@ -1,8 +1,11 @@
 //! Parses and formats numbers, durations and booleans using Zeebe's syntax.
 //!
-//! Size units are upper case and binary, so `4MB` is 4 × 1,048,576 bytes.
+//! Size units are binary, so `4MB` is 4 × 1,048,576 bytes.
 
+use std::borrow::Cow;
 use std::time::Duration;
+
+use percent_encoding::percent_decode_str;
 
 use super::duration::parse_duration;
 use crate::spelling::normalize;
@@ -17,30 +20,69 @@ pub(crate) fn boolean(text: &str) -> Option<bool> {
 }
 
 /// Like [`parse_duration`], but also accepts the forms found in Zeebe's files: a bare number of
-/// milliseconds, upper-case units and a leading plus sign.
+/// milliseconds, ISO 8601, upper-case units and a leading plus sign.
 pub(crate) fn duration(text: &str) -> Option<Duration> {
-    if let Ok(millis) = text.parse() {
-        return Some(Duration::from_millis(millis));
+    if let Some(millis) = integer(text) {
+        return millis.try_into().ok().map(Duration::from_millis);
     }
-    let unsigned = text.strip_prefix('+').unwrap_or(text);
-    parse_duration(&unsigned.to_ascii_lowercase()).ok()
+    let text = text.strip_prefix('+').unwrap_or(text).to_ascii_lowercase();
+    match text.strip_prefix('p') {
+        Some(period) => parse_duration(&iso_terms(period)?).ok(),
+        None => parse_duration(&text).ok(),
+    }
 }
 
-/// Parses a size such as `4MB` or `512KB`. A bare number means bytes.
+/// Rewrites the part after an ISO 8601 duration's `P` in the usual syntax, as in `1dt2h` to `1d2h`.
+///
+/// Years and months are refused, since they have no fixed length and `P1M` is often meant as `PT1M`.
+fn iso_terms(period: &str) -> Option<String> {
+    let (date, time) = period.split_once('t').unwrap_or((period, ""));
+    let has_units = |terms: &str, allowed: &str| {
+        let mut allowed = allowed.chars();
+        let mut units = terms.split_inclusive(char::is_alphabetic);
+        units.all(|term| term.len() > 1 && allowed.any(|unit| term.ends_with(unit)))
+    };
+    (has_units(date, "wd") && has_units(time, "hms"))
+        .then(|| format!("{date}{time}").replace(',', "."))
+}
+
+/// Parses a size such as `4MB`, `512kb` or `1Gi`. A bare number means bytes.
 pub(crate) fn size(text: &str) -> Option<u64> {
     let compact: String = text.chars().filter(|c| !c.is_whitespace()).collect();
     let (number, unit) = split_unit(&compact)?;
+    let unit = match unit.to_ascii_uppercase().split_once('I') {
+        Some((prefix, "" | "B")) if !prefix.is_empty() => format!("{prefix}B"),
+        _ => unit.to_ascii_uppercase(),
+    };
     let (_, factor) = SIZE_UNITS.iter().find(|(name, _)| *name == unit)?;
     u64::try_from(number.checked_mul(*factor)?).ok()
 }
 
 /// Matches `text` against `choices`, ignoring case, dashes and underscores.
+///
+/// All spellings of a boolean are equivalent, because YAML 1.1 tools such as Helm rewrite `off` as
+/// `false`.
 pub(crate) fn choice(text: &str, choices: &[&'static str]) -> Option<&'static str> {
-    let wanted = normalize(text);
-    choices
-        .iter()
-        .copied()
-        .find(|name| normalize(name) == wanted)
+    let (wanted, switch) = (normalize(text), boolean(text));
+    let is_match =
+        |name: &&str| normalize(name) == wanted || (switch.is_some() && boolean(name) == switch);
+    choices.iter().copied().find(is_match)
+}
+
+/// Converts Spring's `file:` URLs to paths, or returns `None` for a URL that names no local file.
+pub(crate) fn path(text: &str) -> Option<Cow<'_, str>> {
+    let Some(url) = text.strip_prefix("file:") else {
+        return (!text.starts_with("classpath:")).then_some(text.into());
+    };
+    let mut path = match url.strip_prefix("//") {
+        Some(rest) => Some(rest.strip_prefix("localhost").unwrap_or(rest))
+            .filter(|path| path.starts_with(['/', '.']))?,
+        None => Some(url).filter(|path| !path.is_empty())?,
+    };
+    if cfg!(windows) && path.get(2..3) == Some(":") {
+        path = path.trim_start_matches('/');
+    }
+    percent_decode_str(path).decode_utf8().ok()
 }
 
 /// Formats a duration using the largest unit that divides it evenly.
@@ -85,8 +127,16 @@ fn split_unit(text: &str) -> Option<(i128, &str)> {
     Some((factor(number)?, unit))
 }
 
+/// Parses an integer. Helm prints those from a million upwards in the form `4.194304e+06`.
 pub(crate) fn integer(text: &str) -> Option<i64> {
-    text.parse().ok()
+    let Some((mantissa, exponent)) = text.split_once("e+") else {
+        return text.parse().ok();
+    };
+    let (whole, fraction) = mantissa.split_once('.').unwrap_or((mantissa, ""));
+    let exponent: u32 = exponent.parse().ok()?;
+    let zeros = exponent.checked_sub(fraction.len().try_into().ok()?)?;
+    let digits: i64 = format!("{whole}{fraction}").parse().ok()?;
+    digits.checked_mul(10_i64.checked_pow(zeros)?)
 }
 
 /// Parses a 64-bit integer and widens it, so that multiplying by a unit can't overflow.
@@ -126,7 +176,21 @@ mod tests {
             ("7ns", Some(7)),
             ("-1s", None),
             ("0", Some(0)),
-            ("PT1S", None),
+            ("PT1S", Some(SECOND)),
+            ("PT0.25S", Some(250 * MS)),
+            ("PT0,25S", Some(250 * MS)),
+            ("pt1m30s", Some(90 * SECOND)),
+            ("P1D", Some(86_400 * SECOND)),
+            ("P1DT1H", Some(90_000 * SECOND)),
+            ("3.6e+06", Some(3_600 * SECOND)),
+            ("P1M", None),
+            ("P1Y", None),
+            ("P1S", None),
+            ("PT1MS", None),
+            ("PT1S1M", None),
+            ("PT-1S", None),
+            ("PT1", None),
+            ("PT", None),
             ("1.5s", Some(1_500 * MS)),
             ("1 s", Some(SECOND)),
             ("10sec", Some(10 * SECOND)),
@@ -144,7 +208,7 @@ mod tests {
     }
 
     #[test]
-    fn size_units_are_binary_and_upper_case() {
+    fn size_units_are_binary() {
         for (text, expected) in [
             ("4MB", Some(4 << 20)),
             ("4 MB", Some(4 << 20)),
@@ -154,10 +218,13 @@ mod tests {
             ("17B", Some(17)),
             ("17", Some(17)),
             ("-1MB", None),
-            ("4mb", None),
-            ("4Mb", None),
+            ("4mb", Some(4 << 20)),
+            ("4Mi", Some(4 << 20)),
+            ("4.194304e+06", Some(4 << 20)),
+            ("4.1943045e+06", None),
+            ("4iB", None),
             ("4M", None),
-            ("4MiB", None),
+            ("4MiB", Some(4 << 20)),
             ("4.5MB", None),
             ("MB", None),
             ("", None),

@@ -143,7 +143,8 @@ fn tls_settings_without_credentials_prevent_start() {
             load(&network, &[("ENABLED", "true")])?.explicit_plaintext(true),
             load(&network, &[("PEERIDENTITY_DNS", "node")])?,
             load(&network, &[("REVOKEDCERTIFICATESPATH", "revoked")])?,
-            load(&network, &[("CLIENTAUTH", "required")])?,
+            load(&network, &[("CLIENTAUTH", "required")])?.explicit_plaintext(true),
+            load(&network, &[("SYSTEMROOTS", "false")])?,
         ] {
             let error = builder.start().await.unwrap_err();
             assert!(matches!(error, StartError::MissingCredentials), "{error}");

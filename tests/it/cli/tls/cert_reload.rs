@@ -181,15 +181,18 @@ fn changed_tls_settings_need_a_restart() {
     wait_for_view(&brokers.iter().collect::<Vec<_>>(), &alive(0..2));
 
     write("required", "nobody", 5);
+    let (code, _, err) = reload(&fixture, &[]);
+    assert_eq!(code, Some(1));
+    for words in ["clientAuth", "commonName", "broker.yaml:", "restart"] {
+        assert!(err.contains(words), "expected {words:?} in: {err}");
+    }
+
+    write("none", "node-{memberId}", 5);
     let (code, out, _) = reload(&fixture, &[]);
     assert_eq!(code, Some(0));
     let view: Value = serde_json::from_str(&out).unwrap();
     let key = |name: &str| format!("zeebe.broker.{name}");
-    let changed = [
-        key("network.security.clientAuth"),
-        key("network.security.peerIdentity.commonName"),
-        key("cluster.membership.gossipFanout"),
-    ];
+    let changed = [key("cluster.membership.gossipFanout")];
     assert_eq!(view["applied"], serde_json::json!([]));
     assert_eq!(view["needs_restart"], serde_json::json!(changed));
     let effective = |name: &str| {
@@ -299,7 +302,6 @@ fn plaintext_reload_reports_applied_settings() {
     }
 }
 
-/// A node without TLS has nothing to reload, but still lists the settings that need a restart.
 #[test]
 fn reload_cannot_enable_tls_without_restart() {
     let fixture = BrokerFixture::new(1);
@@ -311,10 +313,10 @@ fn reload_cannot_enable_tls_without_restart() {
     let security = "{enabled: true, certificateChainPath: a.pem, privateKeyPath: a.key}";
     let text = format!("zeebe: {{broker: {{network: {{security: {security}}}}}}}");
     fs::write(&config, text).unwrap();
-    let (code, out, err) = fixture.run_admin(0, &["certs", "reload"]);
-    assert_eq!(code, Some(0), "{err}");
-    for words in ["need a restart", "zeebe.broker.network.security.enabled"] {
-        assert!(out.contains(words), "expected {words:?} in: {out}");
+    let (code, _, err) = fixture.run_admin(0, &["certs", "reload"]);
+    assert_eq!(code, Some(1), "{err}");
+    for words in ["restart the node", "zeebe.broker.network.security.enabled"] {
+        assert!(err.contains(words), "expected {words:?} in: {err}");
     }
 }
 

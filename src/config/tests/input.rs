@@ -1,0 +1,370 @@
+//! Checks that values and files work as people really write them, or fail with the cause, and that
+//! extreme input is refused.
+
+use std::fs;
+use std::time::Duration;
+
+use proptest::prelude::*;
+
+use super::{TLS_OFF, load_values, load_yaml, seeded};
+use crate::schema::{self, table};
+use crate::source::yaml;
+use crate::value::parse;
+use crate::{ConfigError, load};
+use phalanx_gossip::member::Role;
+
+const CLEAN: &str = "zeebe:\n  broker:\n    cluster:\n      nodeId: 2\n";
+const VOTERS: &str = "zeebe.broker.cluster.voters";
+const METADATA: &str = "zeebe.broker.cluster.metadata";
+const URI: &str = "zeebe.broker.network.security.peerIdentity.uri";
+const NAME: &str = "zeebe.broker.network.security.peerIdentity.commonName";
+const DNS: &str = "zeebe.broker.network.security.peerIdentity.dns";
+
+/// Loads a file, returning the node id and the line that sets it.
+fn node_id(file: impl AsRef<[u8]>) -> Result<(usize, String), String> {
+    let path = tempfile::NamedTempFile::new().unwrap();
+    fs::write(&path, file).unwrap();
+    let loaded = load(Role::Broker, Some(path.path()), std::iter::empty());
+    let settings = loaded.map_err(|error| error.to_string())?.settings;
+    let source = settings.setting(&table::NODE_ID).source.to_string();
+    let line = source.rsplit(':').nth(1).unwrap_or_default().to_owned();
+    Ok((settings.get(&table::NODE_ID), line))
+}
+
+/// Loads the values of `key` from a variable, or from the file if `value` starts with a colon.
+fn values(key: &str, value: &str) -> Result<Vec<String>, String> {
+    let (set, _) = if value.starts_with(':') {
+        load_values(Role::Broker, &format!("{TLS_OFF}\n{key}{value}"), &[])?
+    } else {
+        load_values(Role::Broker, TLS_OFF, &[(&schema::variable(key), value)])?
+    };
+    let own = set.iter().filter(|entry| entry.starts_with(key));
+    let value = |entry: &String| entry.split_once('=').unwrap().1.to_owned();
+    Ok(own.map(value).collect())
+}
+
+#[test]
+fn lists_are_read_in_every_unambiguous_form() {
+    let rows: [(_, _, &[_]); _] = [
+        (VOTERS, ": ['0,1,2']", &["0", "1", "2"]),
+        (VOTERS, ": ['0, 1', 2]", &["0", "1", "2"]),
+        (DNS, ": a.test, b.test", &["a.test", "b.test"]),
+        (NAME, ": |\n  a\n  b\n", &["a", "b"]),
+        (
+            NAME,
+            ": ['a[,]b', 'Acme Corp, Inc']",
+            &["a[,]b", "Acme Corp, Inc"],
+        ),
+        (URI, ": spiffe://test/a,b", &["spiffe://test/a,b"]),
+        (
+            METADATA,
+            ": {rack: r1, Tier: web}",
+            &["rack=r1", "Tier=web"],
+        ),
+        (METADATA, ": {a.b: 1, c: {d: }}", &["a.b=1", "c.d="]),
+        (
+            METADATA,
+            ": {dsn: 'a=1;b=2', ip: 10.0.0.1}",
+            &["dsn=a=1;b=2", "ip=10.0.0.1"],
+        ),
+        (
+            METADATA,
+            ": ['tags=a=1,b=2', 'note=a b; c']",
+            &["tags=a=1,b=2", "note=a b; c"],
+        ),
+    ];
+    for (key, value, expected) in rows {
+        assert_eq!(values(key, value).unwrap(), expected, "{key}{value}");
+    }
+}
+
+#[test]
+fn list_never_becomes_one_element() {
+    for (key, value) in [
+        (VOTERS, "0;1;2"),
+        (VOTERS, "0|1|2"),
+        (VOTERS, ": ['0;1']"),
+        (METADATA, "rack=r1;tier=web"),
+        (METADATA, "rack=r1 tier=web"),
+        (METADATA, ": ['rack=r1, tier=web']"),
+        (URI, "spiffe://test/a;spiffe://test/b"),
+        (URI, ": spiffe://test/a,spiffe://test/b"),
+        (URI, ": ['urn:a,urn:b']"),
+        (NAME, "node-0;node-1"),
+        (NAME, ": node-.*, gateway-.*"),
+        (NAME, ": ['node-{memberId},{memberId}']"),
+    ] {
+        let error = values(key, value).unwrap_err();
+        assert!(error.contains("looks like a list"), "{value}: {error}");
+    }
+}
+
+#[test]
+fn keys_below_a_setting_are_not_dropped() {
+    let contacts = "zeebe.broker.cluster.initialContactPoints";
+    for (key, value) in [
+        (contacts, ": {host: a, port: 1}"),
+        (VOTERS, ": {a: true}"),
+        (METADATA, ": [{name: rack, value: r1}]"),
+        (METADATA, ": {tags: [a, b]}"),
+        ("zeebe.broker.cluster.metadata.rack", "r1"),
+        ("zeebe.broker.network.host", ": {name: a}"),
+        // Reading these as metadata would publish the token and admit everyone.
+        (METADATA, ": {token: 8d6bff1b2c0e4a7f93}"),
+        (METADATA, ": {initialContactPoints: 8d6bff1b2c0e4a7f93@a:1}"),
+        (METADATA, ": {network.security.clientAuth: required}"),
+    ] {
+        let error = values(key, value).unwrap_err();
+        assert!(error.contains("wrong structure"), "{value}: {error}");
+    }
+}
+
+#[test]
+fn values_from_spring_and_helm_equal_clean_ones() {
+    for (name, value, clean) in [
+        ("cluster.membership.syncInterval", "PT0.25S", "250ms"),
+        ("network.maxMessageSize", "4.194304e+06", "4MB"),
+        ("network.security.dialBack", "false", "off"),
+        ("network.security.hostnameVerification", "No", "off"),
+        ("network.security.systemRoots", "off", "false"),
+        ("network.security.systemRoots", "yes", "true"),
+        ("network.security.privateKeyPath", "file:a.key", "a.key"),
+        ("network.security.privateKeyPath", "file:///a%20b", "/a b"),
+        ("cluster.tokenFile", "file:/run/token", "/run/token"),
+    ] {
+        let key = format!("zeebe.broker.{name}");
+        assert_eq!(values(&key, value).unwrap(), [clean], "{name}");
+    }
+}
+
+#[test]
+fn unusable_value_error_names_the_cause() {
+    for (name, value, cause) in [
+        ("cluster.membership.syncInterval", "P1M", "months"),
+        ("cluster.membership.syncInterval", "10000y", "1ms to 1d"),
+        ("network.security.dialBack", "true", "any, off"),
+        (
+            "network.security.privateKeyPath",
+            "classpath:a",
+            "file: URL",
+        ),
+        (
+            "network.security.privateKeyPath",
+            "file://host/a",
+            "this machine",
+        ),
+        ("network.security.privateKeyPath", "/caf\u{fffd}", "UTF-8"),
+        ("network.security.privateKeyPassword", "\u{fffd}", "UTF-8"),
+        ("cluster.clusterName", "“shop”", "remove the quotes"),
+        ("cluster.initialContactPoints", "[fe80::1%eth0]:1", "zone"),
+        ("network.advertisedHost", "fe80::1%eth0", "zone"),
+    ] {
+        let error = values(&format!("zeebe.broker.{name}"), value).unwrap_err();
+        assert!(error.contains(cause), "{value}: {error}");
+    }
+}
+
+#[test]
+fn file_encoding_does_not_change_settings() {
+    let windows = format!("\u{feff}{}", CLEAN.replace('\n', "\r\n"));
+    let utf16 = |bytes: fn(u16) -> [u8; 2]| windows.encode_utf16().flat_map(bytes).collect();
+    let files: [Vec<u8>; _] = [
+        utf16(u16::to_le_bytes),
+        utf16(u16::to_be_bytes),
+        windows.clone().into(),
+        format!("{CLEAN}# note").replace('\n', "\r").into(),
+        [CLEAN.as_bytes(), b"# Z\xfcrich"].concat(),
+        format!("{CLEAN}      clusterName: a\u{a0}b # a:\u{a0}b").into(),
+    ];
+    for file in files {
+        assert_eq!(node_id(&file), Ok((2, "4".to_owned())), "{file:?}");
+    }
+}
+
+#[test]
+fn empty_documents_are_skipped() {
+    for (before, after, line) in [
+        ("", "---\n", "4"),
+        ("", "...\n--- # end\n\n---", "4"),
+        ("---\n# generated\n---\n", "", "7"),
+        ("{}\r\n--- null\r\n---\r\n", "---\n{}\n", "7"),
+        ("%YAML 1.2\n---\n", "---\n", "6"),
+    ] {
+        let file = format!("{before}{CLEAN}{after}");
+        assert_eq!(node_id(&file), Ok((2, line.to_owned())), "{file:?}");
+    }
+    let error = node_id(format!("{CLEAN}---\n---\na: 1\n---\n")).unwrap_err();
+    assert!(error.contains("second document"), "{error}");
+}
+
+#[test]
+fn file_that_only_resembles_yaml_is_named() {
+    let without_mark = CLEAN.bytes().flat_map(|byte| [byte, 0]).collect();
+    let rows: [(Vec<u8>, _, _); _] = [
+        (
+            CLEAN.replace("  ", "\u{a0}\u{a0}").into(),
+            ":2:1",
+            "no-break",
+        ),
+        (CLEAN.replace(": ", ":\u{a0}").into(), ":4:14", "no-break"),
+        ("a: b\u{a0}# c".into(), ":1:5", "no-break"),
+        (
+            "# id\nzeebe.broker.cluster.nodeId = 2\n".into(),
+            ":2:1",
+            ".properties",
+        ),
+        (
+            "! id\nzeebe.broker.cluster.nodeId=2\n".into(),
+            ":2:1",
+            ".properties",
+        ),
+        (
+            "export ZEEBE_BROKER_CLUSTER_NODEID=2\n".into(),
+            ":1:1",
+            ".env",
+        ),
+        (without_mark, ":1:2", "UTF-16"),
+        (
+            b"zeebe.broker.cluster.clusterName: \xfc".into(),
+            ":1:35",
+            "UTF-8",
+        ),
+    ];
+    for (file, at, cause) in rows {
+        let error = node_id(file).unwrap_err();
+        assert!(error.contains(at) && error.contains(cause), "{error}");
+    }
+}
+
+#[test]
+fn input_beyond_a_limit_is_refused() {
+    let deep_aliases: String = (1..70)
+        .map(|n| format!("a{n}: &a{n} [*a{}]\n", n - 1))
+        .collect();
+    let contacts = "zeebe.broker.cluster.initialContactPoints";
+    for (yaml, limit) in [
+        (format!("? {}\n: [1, 1]", "k".repeat(257)), "256 bytes"),
+        (format!("a0: &a0 x\n{deep_aliases}"), "64 levels"),
+        (format!("a: [{}]", "1,".repeat(4_097)), "4096 names"),
+        (
+            format!("{contacts}: {}", "a:1,".repeat(65_537)),
+            "65536 elements",
+        ),
+        (format!("{DNS}: {}", "a,".repeat(1_001)), "1000 elements"),
+        (
+            format!("{NAME}: {}", "a".repeat((128 << 10) + 1)),
+            "128 KiB",
+        ),
+    ] {
+        let error = node_id(yaml).unwrap_err();
+        assert!(error.contains(limit), "expected {limit} in: {error}");
+    }
+    let at_limit = format!(
+        "{TLS_OFF}\n{}: 1\n{DNS}: {}",
+        "k".repeat(256),
+        "a,".repeat(1_000)
+    );
+    load_yaml(Role::Broker, &at_limit, &[]).unwrap();
+}
+
+#[cfg(unix)]
+#[test]
+fn endless_file_is_refused() {
+    let error = load(Role::Broker, Some("/dev/zero".as_ref()), std::iter::empty()).unwrap_err();
+    assert!(format!("{error:?}").contains("16 MiB"), "{error:?}");
+}
+
+#[cfg(target_os = "linux")]
+#[test]
+fn file_errors_escape_names_and_keys() {
+    use std::os::unix::ffi::OsStrExt;
+
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory
+        .path()
+        .join(std::ffi::OsStr::from_bytes(b"a\n\x1b\xff"));
+    let error =
+        || -> ConfigError { load(Role::Broker, Some(&file), std::iter::empty()).unwrap_err() };
+    let mut errors = vec![error()];
+    for yaml in [
+        r#"{"\e\n": 1, "\e\n": 2}"#,
+        "zeebe.broker.cluster.nodeId: a",
+    ] {
+        fs::write(&file, yaml).unwrap();
+        errors.push(error());
+    }
+    for error in errors.iter().map(ToString::to_string) {
+        assert!(error.contains(r"a\n\u{1b}"), "{error:?}");
+        assert!(!error.contains(char::is_control), "{error:?}");
+    }
+}
+
+proptest! {
+    #![proptest_config(seeded())]
+
+    #[test]
+    fn iso_duration_equals_sum_of_its_terms(
+        days in 0..400_u64, hours in 0..50_u64, minutes in 0..200_u64, millis in 0..99_999_u64,
+    ) {
+        let text = format!("P{days}DT{hours}H{minutes}M{}.{:03}S", millis / 1_000, millis % 1_000);
+        let expected = Duration::from_millis(((days * 24 + hours) * 60 + minutes) * 60_000 + millis);
+        prop_assert_eq!(parse::duration(&text), Some(expected));
+    }
+
+    #[test]
+    fn exponent_form_equals_integer(number in 1_000_000..1_i64 << 50) {
+        let text = format!("{:e}", number as f64).replace('e', "e+");
+        prop_assert_eq!(parse::integer(&text), Some(number));
+    }
+
+    #[test]
+    fn separated_list_is_read_whole_or_refused(
+        words in prop::collection::vec("[a-z][a-z0-9]{0,4}", 2..5),
+        separator in "(,|;|\n) ?",
+        form in 0..3,
+    ) {
+        for (key, prefix, suffix) in [
+            (VOTERS, "", ""),
+            (METADATA, "", "=1"),
+            (URI, "spiffe://test/", ""),
+            (NAME, "", "-.*"),
+            (DNS, "", ".test"),
+            ("zeebe.broker.cluster.initialContactPoints", "", ":1"),
+        ] {
+            let elements: Vec<_> = words.iter().map(|word| format!("{prefix}{word}{suffix}")).collect();
+            let list = elements.join(&separator);
+            let written = match form {
+                0 => list,
+                1 => format!(": {list:?}"),
+                _ => format!(": [{list:?}]"),
+            };
+            if let Ok(read) = values(key, &written) {
+                prop_assert_eq!(read, elements);
+            } else {
+                prop_assert!(form > 0 || separator.starts_with(';'), "{written} was refused");
+            }
+        }
+    }
+
+    #[test]
+    fn value_parsers_never_panic(
+        text in r"[+-]?P?T?([0-9]{1,25}[.,]?(e\+)?[0-9]{0,12}[DHMSWYTIBKé]{0,2}){0,3}|file:(/|%|[0-9a-fé]|localhost){0,8}",
+    ) {
+        for key in schema::keys_of(Role::Broker) {
+            let _ = key.spec.kind.parse(&text);
+        }
+        let _ = parse::path(&text);
+    }
+
+    #[test]
+    fn document_keeps_the_line_numbers(text in "(---|\\.\\.\\.|# é|\\{\\}|a: 1|\u{a0}|=| |\r|\n){0,16}") {
+        if let Ok(document) = yaml::document(&text) {
+            let lines = |text: &str| -> Vec<usize> {
+                let text = text.replace("\r\n", "\n");
+                let lines = text.split(['\r', '\n']).enumerate();
+                lines.filter(|(_, line)| line.starts_with('a')).map(|(number, _)| number).collect()
+            };
+            prop_assert_eq!(lines(&document), lines(&text));
+        }
+    }
+}
