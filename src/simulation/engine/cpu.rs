@@ -2,7 +2,7 @@
 //!
 //! A slow node's service time says how long one datagram or frame takes. All other work is scaled
 //! in proportion to what it costs a real node, so that an extra TLS handshake adds as much load as
-//! it would in production. `docs/reference/scenarios.md` gives the source of each figure.
+//! it would in production. The figures are rough estimates, and only their ratios matter.
 
 use std::time::Duration;
 

@@ -2,7 +2,6 @@
 //!
 //! Each module explains the problem it solves and names a test that fails without it. Extensions
 //! are ordinary functions called directly by the core protocol, and can't be disabled.
-//! `docs/explanation/failure-detection.md` shows what gets worse without each one.
 
 pub(super) mod batch;
 pub(super) mod burst;
