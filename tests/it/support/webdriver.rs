@@ -17,6 +17,12 @@ use super::{ChildProcess, free_ports, wait_until};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 
+/// WebDriver's codes for keys that aren't characters.
+pub(crate) const TAB: &str = "\u{E004}";
+pub(crate) const ENTER: &str = "\u{E007}";
+pub(crate) const CONTROL: &str = "\u{E009}";
+pub(crate) const ARROW_LEFT: &str = "\u{E012}";
+
 /// A window size in CSS pixels.
 #[derive(Clone, Copy)]
 pub(crate) struct Viewport {
@@ -130,6 +136,83 @@ impl BrowserPage {
         self.command("actions", &json!({ "actions": [keyboard] }));
     }
 
+    /// Presses `key` while holding `modifier`.
+    pub(crate) fn press_with(&self, modifier: &str, key: &str) {
+        let keys = [
+            ("keyDown", modifier),
+            ("keyDown", key),
+            ("keyUp", key),
+            ("keyUp", modifier),
+        ];
+        let keys = keys.map(|(kind, key)| json!({ "type": kind, "value": key }));
+        let keyboard = json!({ "type": "key", "id": "keyboard", "actions": keys });
+        self.command("actions", &json!({ "actions": [keyboard] }));
+    }
+
+    /// Presses Tab until an element matching `selector` has the focus.
+    pub(crate) fn tab_to(&self, selector: &str) {
+        let is_reached = (0..50).any(|_| {
+            self.press(TAB);
+            self.has_focus(selector)
+        });
+        assert!(is_reached, "the keyboard should reach {selector}");
+    }
+
+    pub(crate) fn has_focus(&self, selector: &str) -> bool {
+        let selector = json!(selector);
+        self.run(&format!(
+            "return document.activeElement.matches({selector})"
+        )) == true
+    }
+
+    /// Presses a `mouse` or `touch` pointer at one `[x, y]` in the viewport and releases it at
+    /// another.
+    pub(crate) fn drag(&self, pointer: &str, from: [i64; 2], to: [i64; 2]) {
+        let move_to = |[x, y]: [i64; 2]| json!({ "type": "pointerMove", "x": x, "y": y });
+        let button = |kind| json!({ "type": kind, "button": 0 });
+        let mut steps = vec![move_to(from), button("pointerDown")];
+        steps.extend((from != to).then(|| move_to(to)));
+        steps.push(button("pointerUp"));
+        let pointer = json!({
+            "type": "pointer",
+            "id": pointer,
+            "parameters": { "pointerType": pointer },
+            "actions": steps,
+        });
+        self.command("actions", &json!({ "actions": [pointer] }));
+    }
+
+    /// Scrolls an element into view and returns its centre.
+    pub(crate) fn locate(&self, selector: &str) -> [i64; 2] {
+        let selector = json!(selector);
+        let centre = self.run(&format!(
+            "const element = document.querySelector({selector});
+            element.scrollIntoView({{ block: 'center' }});
+            const {{ x, y, width, height }} = element.getBoundingClientRect();
+            return [x + width / 2, y + height / 2].map(Math.round)"
+        ));
+        serde_json::from_value(centre).unwrap()
+    }
+
+    /// Asserts that all text meets WCAG AA's contrast and that the page fits the window, in both
+    /// themes and at both sizes. Leaves the page in the light theme at desktop size.
+    #[track_caller]
+    pub(crate) fn assert_readable(&self) {
+        for viewport in [Viewport::PHONE, Viewport::DESKTOP] {
+            for scheme in ["dark", "light"] {
+                self.emulate(scheme, viewport);
+                let place = format!("in the {scheme} theme at {} px", viewport.width);
+                let measured = self.run(include_str!("contrast.js"));
+                let mut texts: Vec<(f64, String)> = serde_json::from_value(measured).unwrap();
+                assert!(!texts.is_empty(), "the page should contain text");
+                texts.retain(|(contrast, _)| *contrast < 4.5);
+                assert!(texts.is_empty(), "too little contrast {place}: {texts:?}");
+                let width = self.run("return document.documentElement.scrollWidth");
+                assert_eq!(width, viewport.width, "the page should fit {place}");
+            }
+        }
+    }
+
     /// Returns the focused element's role and name, as a screen reader would announce them.
     pub(crate) fn focused(&self) -> (String, String) {
         let active = self.get("element/active");
@@ -151,6 +234,8 @@ impl BrowserPage {
         );
         let size = json!({ "width": width, "height": height, "deviceScaleFactor": 1, "mobile": width < 600 });
         self.chromium("Emulation.setDeviceMetricsOverride", &size);
+        // Give the page two frames to adapt.
+        self.run("return new Promise((done) => requestAnimationFrame(() => requestAnimationFrame(done)))");
     }
 
     /// Returns a PNG screenshot.
