@@ -4,6 +4,7 @@
 //! were added.
 
 use std::cmp::Reverse;
+use std::time::Duration;
 
 use serde_json::{Value, json};
 
@@ -12,6 +13,7 @@ use super::{FaultSpan, HtmlReportMeta, micros, refused_joins, timeline_rows};
 use crate::model::nodes::NodeId;
 use crate::scenario::FailedRule;
 use crate::transcript::{FaultPhase, PacketOutcome, Transcript, TranscriptEntry};
+use phalanx_common::{escape_line, needs_escaping};
 
 /// The maximum number of lines in the report's event list. The report notes when any were omitted.
 const LINES_MAX: usize = 20_000;
@@ -21,28 +23,27 @@ const MESSAGES_MAX: usize = 200_000;
 const UNSORTED_LANES_MAX: usize = 12;
 
 pub(super) fn data(transcript: &Transcript, meta: &HtmlReportMeta<'_>) -> Value {
-    let last = transcript
-        .entries()
-        .last()
-        .map_or(meta.duration, |entry| transcript.elapsed(entry.at()));
-    let failed_at = meta.failure.map_or(meta.duration, |failure| failure.at);
-    let end = micros(last.max(failed_at).max(meta.duration))
-        .max(1)
-        .next_multiple_of(1_000_000);
-    let series = ChartSeries::new(transcript, end);
+    let end = run_length(transcript, meta);
+    // Faults that were planned for later never happened.
+    let node_faults: Vec<_> = meta
+        .fault_spans
+        .iter()
+        .filter(|it| it.from <= end)
+        .collect();
+    let series = ChartSeries::new(transcript, micros(end));
     let (lines, total_lines) = lines(transcript, meta);
     let (messages, total_messages) = messages(transcript);
-    json!({
-        "title": meta.title,
+    let mut data = json!({
+        "title": escape_line(meta.title),
         "about": meta.description,
         "expectations": expectations(meta),
         "replay": meta.replay_command,
         // Use a string, since JavaScript numbers can't hold 64-bit integers.
         "seed": transcript.seed().to_string(),
         "trace_hash": format!("{:016x}", transcript.trace_hash()),
-        // The planned duration. The report may extend beyond it.
+        // The planned duration. A failure ends the run sooner, and the recovery check later.
         "length": micros(meta.duration),
-        "end": end,
+        "end": micros(end).max(1),
         "failure": meta.failure.map(|failure| json!({
             "rule": failure.rule.to_string(),
             "message": failure.message,
@@ -51,14 +52,14 @@ pub(super) fn data(transcript: &Transcript, meta: &HtmlReportMeta<'_>) -> Value 
         })),
         "nodes": transcript.names().collect::<Vec<_>>(),
         "tls": meta.tls.map(|tls| tls.to_string()),
-        "faults": fault_spans(transcript, meta),
+        "faults": fault_spans(transcript, &node_faults, end),
         "impacts": timeline_rows(meta.impacts, &refused_joins(transcript)),
         "activities": series.activities,
-        "quorums": series.quorums,
+        "statuses": series.statuses,
         "views": meta.views,
         "shown_until": meta.shown_until.map(micros),
         "lanes": series.lanes,
-        "lane_order": lane_order(transcript, meta, &series),
+        "lane_order": lane_order(transcript, &node_faults, &series),
         "observers": series.observers,
         "curve": series.convergence,
         // Each entry is `[time, mark, text]`.
@@ -67,7 +68,30 @@ pub(super) fn data(transcript: &Transcript, meta: &HtmlReportMeta<'_>) -> Value 
         // Each message is `[time, sender, recipient, kind, bytes, arrival time or null]`.
         "messages": messages,
         "messages_total": total_messages,
-    })
+    });
+    escape_controls(&mut data);
+    data
+}
+
+/// Returns when the run stopped. Expectations are checked periodically, so the transcript may
+/// continue briefly after a failure.
+fn run_length(transcript: &Transcript, meta: &HtmlReportMeta<'_>) -> Duration {
+    let last = transcript.entries().last();
+    let last = last.map_or(Duration::ZERO, |entry| transcript.elapsed(entry.at()));
+    let verdict_at = meta.failure.map_or(meta.duration, |failure| failure.at);
+    verdict_at.max(meta.elapsed).max(last)
+}
+
+/// Makes control characters visible, except for line breaks, so that they can't reorder the text.
+fn escape_controls(value: &mut Value) {
+    match value {
+        Value::String(text) if text.contains(needs_escaping) => {
+            *text = text.lines().map(escape_line).collect::<Vec<_>>().join("\n");
+        }
+        Value::Array(items) => items.iter_mut().for_each(escape_controls),
+        Value::Object(fields) => fields.values_mut().for_each(escape_controls),
+        _ => {}
+    }
 }
 
 /// Lists each expectation and whether it failed, with a final line for the invariants.
@@ -86,8 +110,9 @@ fn expectations(meta: &HtmlReportMeta<'_>) -> Vec<Value> {
         .collect()
 }
 
-/// Collects the network faults from the transcript and the node faults from `meta`.
-fn fault_spans(transcript: &Transcript, meta: &HtmlReportMeta<'_>) -> Vec<Value> {
+/// Combines the transcript's network faults with `node_faults`. A fault that outlasted the run has
+/// no end time.
+fn fault_spans(transcript: &Transcript, node_faults: &[&FaultSpan], end: Duration) -> Vec<Value> {
     let mut spans = Vec::new();
     for entry in transcript.entries() {
         let TranscriptEntry::Fault { at, fault, phase } = entry else {
@@ -107,13 +132,13 @@ fn fault_spans(transcript: &Transcript, meta: &HtmlReportMeta<'_>) -> Vec<Value>
     }
     spans
         .iter()
-        .chain(&meta.fault_spans)
+        .chain(node_faults.iter().copied())
         .map(|span| {
             json!({
                 "row": span.row,
                 "text": span.text,
                 "from": micros(span.from),
-                "to": span.to.map(micros),
+                "to": span.to.filter(|to| *to <= end).map(micros),
                 "nodes": span.nodes.iter().map(|node| node.index()).collect::<Vec<_>>(),
             })
         })
@@ -124,7 +149,7 @@ fn fault_spans(transcript: &Transcript, meta: &HtmlReportMeta<'_>) -> Vec<Value>
 /// as dead, and is otherwise sorted by how many of each node's links the faults affect.
 fn lane_order(
     transcript: &Transcript,
-    meta: &HtmlReportMeta<'_>,
+    node_faults: &[&FaultSpan],
     series: &ChartSeries,
 ) -> Vec<usize> {
     let count = transcript.names().len();
@@ -134,7 +159,7 @@ fn lane_order(
     }
     let nodes = || (0..).map(NodeId).take(count);
     let mut affected = vec![0; count];
-    for node in meta.fault_spans.iter().flat_map(|span| &span.nodes) {
+    for node in node_faults.iter().flat_map(|span| &span.nodes) {
         affected[node.index()] += count - 1;
     }
     for entry in transcript.entries() {
@@ -191,7 +216,9 @@ fn lines(
     {
         let secs = failure.at.as_secs_f64();
         let text = format!("{secs:>12.6} !! {}: {}", failure.rule, failure.message);
-        lines.push((micros(failure.at), "violation", text));
+        let at = micros(failure.at);
+        let index = lines.partition_point(|(other, ..)| *other <= at);
+        lines.insert(index, (at, "violation", text));
     }
     (lines, total)
 }

@@ -3,8 +3,8 @@
 //! The page starts with the result and a command to replay the run. Below that, the faults, a
 //! convergence curve and one lane per node share a common time axis. Each lane shows how many other
 //! nodes see that node as alive, suspect, dead or left, with one row per observer in small
-//! clusters. If the transcript includes quorum status, it appears as a strip under each lane, and
-//! recorded messages can be overlaid on request.
+//! clusters. Each status that a node reports about itself, such as its quorum status, gets a strip
+//! under its lane, and recorded messages can be overlaid on request.
 //!
 //! A list at the bottom shows the transcript entries in the visible time range. If the run failed,
 //! the page opens on the seconds leading up to the failure.
@@ -16,10 +16,12 @@
 //! | `refusals` | refused joins, and their place among the faults |
 //! | `timeline` | the chart series: process states, lanes and convergence |
 //! | `data` | the JSON data embedded in the page |
+//! | `index` | the page that links to several reports |
 //! | `page.html`, `page.css`, `page.js` | the page itself |
 
 mod data;
 mod impact;
+mod index;
 mod refusals;
 mod sweep;
 mod timeline;
@@ -30,6 +32,9 @@ use super::scenario::{ExpectationLine, FaultSpan, ScenarioFailure, TlsUsage};
 use super::transcript::Transcript;
 use data::data;
 pub use impact::{EarlyDetection, FaultImpact, fault_impacts};
+#[doc(hidden)]
+pub use index::{IndexedRun, index_page, is_index_page};
+use phalanx_common::escape_line;
 pub use refusals::{RefusedJoins, TimelineRow, refused_joins, timeline_rows};
 #[doc(hidden)]
 pub use sweep::summarize_impacts;
@@ -53,6 +58,8 @@ pub struct HtmlReportMeta<'a> {
     pub failure: Option<&'a ScenarioFailure>,
     /// How long the run was planned to last.
     pub duration: Duration,
+    /// How long the run really lasted, including any recovery check.
+    pub elapsed: Duration,
     /// Node faults to draw, in addition to the network faults recorded in the transcript.
     pub fault_spans: Vec<FaultSpan>,
     /// The cluster's reaction to each fault, as measured by [`fault_impacts`].
@@ -84,10 +91,13 @@ fn micros(time: Duration) -> u64 {
     u64::try_from(time.as_micros()).unwrap_or(u64::MAX)
 }
 
-/// Escapes text for HTML, including braces, which the template uses for placeholders.
+/// Escapes a line of text for HTML, including braces, which the templates use for placeholders.
 fn escape(text: &str) -> String {
-    let text = text.replace('&', "&amp;").replace('<', "&lt;");
-    text.replace('{', "&#123;")
+    escape_line(text)
+        .replace('&', "&amp;")
+        .replace('<', "&lt;")
+        .replace('"', "&quot;")
+        .replace('{', "&#123;")
 }
 
 #[cfg(test)]

@@ -2,14 +2,15 @@
 const data = JSON.parse(document.getElementById("data").textContent);
 const byId = (id) => document.getElementById(id);
 const svgSpace = document.querySelector("svg").namespaceURI;
-const whole = { from: 0, to: data.end };
 const view = { from: 0, to: data.end, messages: false, node: null };
-const messagesDrawn = 3000, linesShown = 500, left = 110, right = 12, curveHeight = 70, letterWidth = 6.5;
+const messagesDrawn = 3000, linesShown = 500, spanMin = 10_000, right = 12, curveHeight = 70, letterWidth = 7;
 const states = ["alive", "suspect", "dead", "left", "unknown"];
-/* Height of the quorum strip under each lane. */
-const quorumHeight = data.quorums.some((steps) => steps.length > 1) ? 7 : 0;
 /* In a small cluster, each lane has a row per observer, below a strip that shows whether the node is running. */
 const showsObservers = data.observers.length > 1, rowHeight = 14, activityHeight = 6, laneGap = 8;
+/* Each kind of status that nodes report about themselves gets a strip under every lane. */
+const statuses = Object.entries(data.statuses), statusHeight = showsObservers ? rowHeight : 7;
+/* The failure's label takes a row above the axis. */
+const axisTop = data.failure ? 22 : 0;
 
 /* Number the rows. Faults that share a row are drawn side by side. */
 const rows = [...new Set(data.faults.map((fault) => fault.row))];
@@ -31,8 +32,13 @@ function make(parent, tag, attributes = {}, text = null) {
   return element;
 }
 
-const seconds = (micros) => `${(micros / 1e6).toFixed(micros % 1e6 ? 3 : 0)} s`;
+const seconds = (micros) => `${Number((micros / 1e6).toFixed(3))} s`;
 const nameOf = (node) => data.nodes[node];
+const statusClass = (value) => value.replaceAll(/\W/g, "-");
+const lettersIn = (pixels) => Math.floor(pixels / letterWidth);
+/* Truncates in the middle, since names often differ only in their suffix. */
+const short = (text, length) =>
+  (text.length > length ? `${text.slice(0, (length - 1) >> 1)}…${text.slice(-(length >> 1))}` : text);
 
 /* Binary-searches the sorted `steps` for the one in effect at time `at`. */
 function valueAt(steps, at) {
@@ -66,7 +72,7 @@ function header() {
     if (tag) make(value, tag, {}, text);
     return value;
   };
-  const impacts = data.impacts.length ? make(fact("Timeline", null), "ol", { id: "impacts" }) : null;
+  const impacts = data.impacts.length ? make(fact("Timeline", null), "ol", { id: "impacts", tabindex: 0, "aria-label": "Timeline" }) : null;
   for (const { start, cause, effect } of data.impacts) {
     const item = make(impacts, "li");
     make(item, "span", { class: "start" }, start);
@@ -79,84 +85,108 @@ function header() {
     const result = failed ? "failed" : data.failure ? "open" : "met";
     make(expected, "li", { class: result }, failed ? `${text} (failed)` : text);
   }
+  if (expected?.querySelector(".open")) {
+    make(expected.parentNode, "small", {}, "A dash marks what had not failed yet when the run stopped.");
+  }
   if (data.views.length) fact("Views", data.views.join("\n"));
   fact("Seed", data.seed);
   if (data.replay) fact("Replay", data.replay, "code");
   fact("Trace hash", data.trace_hash, "code");
   fact("Nodes", data.nodes.length + (data.tls ? ` (${data.tls})` : ""));
-  const recovery = data.end - data.length >= 1e6 ? `, plus ${seconds(data.end - data.length)} to check that the cluster recovers and stays stable` : "";
-  fact("Duration", seconds(data.length) + recovery);
+  fact("Duration", duration());
+}
+
+function duration() {
+  const extra = data.end - data.length;
+  if (data.failure && extra < 0) return `${seconds(data.end)} of the planned ${seconds(data.length)}; the failure stopped the run`;
+  if (extra < 1000) return seconds(data.length);
+  return `${seconds(data.length)}, plus ${seconds(extra)} to check that the cluster recovers and stays stable`;
 }
 
 function legend() {
   const words = [["alive", "alive"], ["suspect", "suspect"], ["dead", "dead"], ["left", "left"],
     ["unknown", "unknown"], ["down", "not running"], ["paused", "paused"], ["bar", "fault"]];
-  if (quorumHeight) words.push(["majority", "quorum: majority"], ["minority", "quorum: minority"]);
+  for (const [kind, nodes] of statuses) {
+    const values = new Set(nodes.flat().map(([, value]) => value).filter((value) => value && value !== "unknown"));
+    for (const value of [...values].sort()) words.push([statusClass(value), `${kind}: ${value}`]);
+  }
   for (const [name, text] of words) {
     const item = make(byId("legend"), "li");
     make(item, "i", { class: name });
     item.append(text);
   }
+  byId("guide").textContent = "Each lane shows how the other nodes see this node" +
+    (showsObservers ? ", one row per observer." : ". Mixed colours mean they disagree.") +
+    (statuses.length ? ` Below that is its own ${statuses.map(([kind]) => kind).join(" and ")} status.` : "") +
+    " Select a name to filter the transcript, or drag to zoom in.";
 }
 
-/* Computes the chart geometry for the current window size. */
+/* Computes the chart geometry for the current window size. One unit is always one CSS pixel. */
 function layout() {
-  const width = Math.max(480, byId("chart").clientWidth);
+  const width = byId("chart").clientWidth;
   const count = data.nodes.length;
-  const stacked = count <= 12 ? 32 : 20;
-  const lane = (showsObservers ? activityHeight + rowHeight * (count - 1) + laneGap : stacked) + quorumHeight;
-  const bars = 22 + 16 * (rows.length);
-  const curve = bars + 14;
-  const lanes = curve + curveHeight + 34;
-  const span = Math.max(1, view.to - view.from);
+  /* The margin holds a node's name and, in small clusters, the labels of its rows. */
+  const longest = Math.max(...data.nodes.map((name) => name.length));
+  const rowLabel = showsObservers ? Math.max(longest + 3, ...statuses.map(([kind]) => kind.length)) : 0;
+  const left = Math.min(.4 * width, Math.max(width < 600 ? 64 : 110, 20 + letterWidth * (longest + rowLabel)));
+  const nameLetters = showsObservers ? Math.floor((lettersIn(left - 16) - 3) / 2) : lettersIn(left - 12);
+  const body = showsObservers ? activityHeight + rowHeight * (count - 1) : count <= 12 ? 29 : 17;
+  const lane = body + statusHeight * statuses.length + (showsObservers ? laneGap : 3);
+  const curve = axisTop + 36 + 16 * rows.length;
+  const lanes = curve + curveHeight + 16;
+  const span = view.to - view.from;
   const x = (at) => left + (width - left - right) * (at - view.from) / span;
   const at = (pixel) => view.from + span * (pixel - left) / (width - left - right);
   const top = (node) => lanes + lane * data.lane_order.indexOf(node);
-  return { width, lane, curve, lanes, top, x, at, bottom: lanes + lane * data.nodes.length };
+  const label = (node) => short(nameOf(node), Math.max(3, nameLetters));
+  return { width, left, body, lane, curve, lanes, top, x, at, label, bottom: lanes + lane * count };
 }
 
 function draw() {
   const chart = byId("chart");
   const geometry = layout();
+  const focused = document.activeElement.dataset.node;
   chart.replaceChildren();
-  const svg = make(chart, "svg", { height: geometry.bottom + 6, role: "img",
+  const svg = make(chart, "svg", { width: geometry.width, height: geometry.bottom + 6, role: "group",
     "aria-label": "Faults, convergence and node states over time" });
   drawAxis(svg, geometry);
   drawCurve(svg, geometry);
-  make(svg, "text", { class: "dim", x: 4, y: geometry.lanes - 8 },
-    "Each lane shows how the other nodes see this node" +
-    (showsObservers ? ", one row per observer." : ". Mixed colours mean they disagree."));
   /* Faults are drawn first so that their bands don't tint the lanes. */
   data.faults.forEach((fault) => drawFault(svg, geometry, fault));
   data.lane_order.forEach((node) => drawLane(svg, geometry, node));
-  drawFailure(svg, geometry);
   drawMessages(svg, geometry);
+  drawFailure(svg, geometry);
   listen(svg, geometry);
-  byId("window").textContent = `${seconds(Math.round(view.from))} – ${seconds(Math.round(view.to))}`;
+  svg.querySelector(`[data-node="${focused}"]`)?.focus({ preventScroll: true });
+  byId("window").textContent = `${seconds(view.from)} – ${seconds(view.to)}`;
   list();
 }
 
 function drawAxis(svg, geometry) {
-  const span = view.to - view.from;
-  const rough = span / 10, power = 10 ** Math.floor(Math.log10(rough));
+  const labelWidth = letterWidth * (seconds(Math.round(view.to / 1e6) * 1e6).length + 5);
+  const ticks = Math.min(10, (geometry.width - geometry.left) / labelWidth);
+  const rough = (view.to - view.from) / ticks, power = 10 ** Math.floor(Math.log10(rough));
   const tick = [1, 2, 5, 10].map((times) => times * power).find((size) => size >= rough);
   for (let at = Math.ceil(view.from / tick) * tick; at <= view.to; at += tick) {
-    make(svg, "line", { class: "axis", x1: geometry.x(at), x2: geometry.x(at), y1: 16, y2: geometry.bottom });
-    if (geometry.x(at) < geometry.width - 60) {
-      make(svg, "text", { class: "dim", x: geometry.x(at) + 3, y: 12 }, seconds(Math.round(at)));
-    }
+    const x = geometry.x(at), text = seconds(at);
+    make(svg, "line", { class: "axis", x1: x, x2: x, y1: axisTop + 16, y2: geometry.bottom });
+    if (x + letterWidth * text.length < geometry.width - right) make(svg, "text", { class: "dim", x: x + 3, y: axisTop + 12 }, text);
   }
 }
 
 function drawFault(svg, geometry, fault) {
   const to = fault.to ?? data.end;
   if (to < view.from || fault.from > view.to) return;
-  const from = Math.max(left, geometry.x(fault.from));
-  const width = Math.max(2, Math.min(geometry.width - right, geometry.x(to)) - from);
-  const y = 20 + 16 * fault.row;
+  const from = Math.max(geometry.left, geometry.x(fault.from));
+  const width = Math.max(2, geometry.x(Math.min(to, view.to)) - from);
+  const y = axisTop + 20 + 16 * fault.row;
   const bar = make(svg, "rect", { class: "bar", x: from, y, width, height: 13, rx: 2 });
   make(bar, "title", {}, `${fault.text}, ${seconds(fault.from)} to ${fault.to === null ? "the end" : seconds(to)}`);
-  if (from + 4 + letterWidth * fault.text.length < geometry.x(nextInRow.get(fault))) make(svg, "text", { x: from + 4, y: y + 11 }, fault.text);
+  /* The label ends before the row's next fault. A row's first label can move left to make room. */
+  const limit = Math.min(geometry.width - right, geometry.x(nextInRow.get(fault))) - 4;
+  const start = fault.from === begun[fault.row] ? Math.max(4, Math.min(from + 4, limit - letterWidth * fault.text.length)) : from + 4;
+  const letters = lettersIn(limit - start + 1);
+  if (letters >= Math.min(fault.text.length, 20)) make(svg, "text", { x: start, y: y + 11 }, short(fault.text, letters));
   const touched = fault.nodes.length ? fault.nodes : [...data.nodes.keys()];
   for (const node of data.nodes.length > 200 ? [] : touched) {
     make(svg, "rect", { class: "band", x: from, y: geometry.top(node), width, height: geometry.lane });
@@ -165,7 +195,9 @@ function drawFault(svg, geometry, fault) {
 
 function drawCurve(svg, geometry) {
   const y = (share) => geometry.curve + curveHeight * (1 - share);
-  make(svg, "text", { class: "dim", x: 4, y: geometry.curve + curveHeight / 2 }, "correct views");
+  const { left } = geometry;
+  make(svg, "text", { class: "dim", x: 4, y: y(.5) - 3 }, "correct");
+  make(svg, "text", { class: "dim", x: 4, y: y(.5) + 12 }, "views");
   for (const share of [0, 1]) {
     make(svg, "line", { class: "axis", x1: left, x2: geometry.width - right, y1: y(share), y2: y(share) });
     make(svg, "text", { class: "dim", x: left - 4, y: y(share) + 4, "text-anchor": "end" }, `${100 * share} %`);
@@ -178,20 +210,28 @@ function drawCurve(svg, geometry) {
 }
 
 function drawLane(svg, geometry, node) {
-  const top = geometry.top(node), gap = showsObservers ? laneGap : 3;
-  const height = geometry.lane - quorumHeight - gap;
-  const name = make(svg, "text", { class: view.node === node ? "name chosen" : "name", x: 4,
-    y: top + (showsObservers ? activityHeight + 11 : 14), tabindex: 0, role: "button" }, nameOf(node));
-  const choose = () => { view.node = view.node === node ? null : node; byId("transcript").open = true; draw(); };
-  name.addEventListener("click", choose);
-  name.addEventListener("keydown", (event) => { if (event.key === "Enter") choose(); });
-  if (showsObservers) drawObserverRows(svg, geometry, node, top);
-  else drawStackedStates(svg, geometry, node, top, height);
-  eachSpan(data.quorums[node], (from, to, [, status]) => {
-    if (!status) return;
-    make(svg, "rect", { class: status, x: geometry.x(from), y: top + height + 1,
-      width: geometry.x(to) - geometry.x(from), height: quorumHeight - 2 });
+  const top = geometry.top(node);
+  const name = make(svg, "text", { class: data.failure?.node === node ? "name failing" : "name", x: 4,
+    y: top + (showsObservers ? activityHeight + 11 : 14), "data-node": node, "aria-label": nameOf(node),
+    "aria-pressed": view.node === node, tabindex: 0, role: "button" }, geometry.label(node));
+  name.addEventListener("keydown", (event) => {
+    if (event.key !== "Enter" && event.key !== " ") return;
+    event.preventDefault();
+    choose(node);
   });
+  if (showsObservers) drawObserverRows(svg, geometry, node, top);
+  else drawStackedStates(svg, geometry, node, top);
+  const activityStrip = showsObservers ? activityHeight - 1 : geometry.body / 4;
+  eachSpan(geometry, data.activities[node], (x, width, [, activity]) => {
+    if (activity !== "up") make(svg, "rect", { class: activity, x, y: top, width, height: activityStrip });
+  });
+  statuses.forEach(([kind, nodes], row) => {
+    drawStatus(svg, geometry, node, kind, nodes[node], top + geometry.body + statusHeight * row + 1);
+  });
+}
+
+function drawRowLabel(svg, geometry, kind, y, text) {
+  make(svg, "text", { class: `dim ${kind}`, x: geometry.left - 6, y: y + 11, "text-anchor": "end" }, text);
 }
 
 function drawObserverRows(svg, geometry, node, top) {
@@ -199,41 +239,37 @@ function drawObserverRows(svg, geometry, node, top) {
   let y = top + activityHeight;
   data.observers[node].forEach((steps, observer) => {
     if (observer === node) return;
-    make(svg, "text", { class: "dim observer", x: left - 6, y: y + 11, "text-anchor": "end" }, `by ${nameOf(observer)}`);
-    eachSpan(steps, (from, to, [, state]) => {
-      paths[state] += `M${geometry.x(from)},${y}H${geometry.x(to)}v${rowHeight - 1}H${geometry.x(from)}z`;
-    });
+    drawRowLabel(svg, geometry, "observer", y, `by ${geometry.label(observer)}`);
+    eachSpan(geometry, steps, (x, width, [, state]) => { paths[state] += `M${x},${y}h${width}v${rowHeight - 1}H${x}z`; });
     y += rowHeight;
   });
   for (const state of states) if (paths[state]) make(svg, "path", { class: state, d: paths[state] });
-  eachSpan(data.activities[node], (from, to, [, activity]) => {
-    if (activity === "up") return;
-    make(svg, "rect", { class: activity, x: geometry.x(from), y: top,
-      width: Math.max(1, geometry.x(to) - geometry.x(from)), height: activityHeight - 1 });
-  });
 }
 
 /* Divides a lane's height by how many observers see the node in each state. */
-function drawStackedStates(svg, geometry, node, top, height) {
+function drawStackedStates(svg, geometry, node, top) {
   const paths = Object.fromEntries(states.map((state) => [state, ""]));
-  eachSpan(data.lanes[node], (from, to, step) => {
-    const known = step[1].reduce((sum, count) => sum + count, 0);
-    const observers = Math.max(known, observersAt(from, node));
-    const counts = [...step[1], observers - known];
+  eachSpan(geometry, data.lanes[node], (x, width, [at, seen]) => {
+    const known = seen.reduce((sum, count) => sum + count, 0);
+    const observers = Math.max(known, observersAt(Math.max(at, view.from), node));
     let y = top;
-    counts.forEach((count, state) => {
+    [...seen, observers - known].forEach((count, state) => {
       if (!count) return;
-      const part = height * count / observers;
-      paths[states[state]] += `M${geometry.x(from)},${y}H${geometry.x(to)}v${part}H${geometry.x(from)}z`;
+      const part = geometry.body * count / observers;
+      paths[states[state]] += `M${x},${y}h${width}v${part}H${x}z`;
       y += part;
     });
   });
   for (const state of states) if (paths[state]) make(svg, "path", { class: state, d: paths[state] });
-  eachSpan(data.activities[node], (from, to, step) => {
-    if (step[1] === "up") return;
-    make(svg, "rect", { class: step[1], x: geometry.x(from), y: top,
-      width: Math.max(1, geometry.x(to) - geometry.x(from)), height: height / 4 });
-  });
+}
+
+function drawStatus(svg, geometry, node, kind, steps, y) {
+  if (steps.every(([, value]) => !value)) return;
+  if (showsObservers) drawRowLabel(svg, geometry, "status", y - 1, kind);
+  const strip = (name, x, width) => make(svg, "rect", { class: name, x, y, width, height: statusHeight - 2 });
+  eachSpan(geometry, steps, (x, width, [, value]) => { if (value) strip(statusClass(value), x, width); });
+  /* A paused node can't report anything, so its last status doesn't carry on. */
+  eachSpan(geometry, data.activities[node], (x, width, [, activity]) => { if (activity === "paused") strip(activity, x, width); });
 }
 
 /* Counts the running nodes other than `node`. */
@@ -242,19 +278,30 @@ function observersAt(at, node) {
     sum + (other !== node && valueAt(steps, at)[1] !== "down" ? 1 : 0), 0);
 }
 
-/* Calls `take` for each step, clipped to the visible range. */
-function eachSpan(steps, take) {
-  for (let index = 0; index < steps.length; index += 1) {
-    const from = Math.max(view.from, steps[index][0]);
-    const to = Math.min(view.to, index + 1 < steps.length ? steps[index + 1][0] : data.end);
-    if (from < to) take(from, to, steps[index]);
-  }
+/* Calls `take` with the position and width of each visible step. A step that began just as the run
+   stopped may be what failed it, so even that one gets a sliver. */
+function eachSpan(geometry, steps, take) {
+  steps.forEach((step, index) => {
+    const isLast = index + 1 === steps.length;
+    const from = Math.max(view.from, step[0]), to = Math.min(view.to, isLast ? data.end : steps[index + 1][0]);
+    const isFinal = isLast && to === data.end;
+    if (from >= to && !isFinal) return;
+    const width = Math.max(isFinal ? 4 : 1, geometry.x(to) - geometry.x(from));
+    take(geometry.x(to) - width, width, step);
+  });
 }
 
+/* Marks the failure, or points towards it if it is out of view. */
 function drawFailure(svg, geometry) {
-  if (!data.failure || data.failure.at < view.from || data.failure.at > view.to) return;
-  const x = geometry.x(data.failure.at);
-  const line = make(svg, "line", { class: "broken", id: "broken-line", x1: x, x2: x, y1: 16, y2: geometry.bottom });
+  if (!data.failure) return;
+  const { at } = data.failure;
+  const x = geometry.x(Math.min(view.to, Math.max(view.from, at)));
+  const text = `${at < view.from ? "← " : ""}failed at ${seconds(at)}${at > view.to ? " →" : ""}`;
+  const width = letterWidth * text.length + 12, start = Math.max(0, x + 1 - width);
+  make(svg, "rect", { class: "flag", x: start, y: 0, width, height: axisTop - 4, rx: 2 });
+  make(svg, "text", { class: "flag", id: "broken-label", x: start + width / 2, y: 13, "text-anchor": "middle" }, text);
+  if (at < view.from || at > view.to) return;
+  const line = make(svg, "line", { class: "broken", id: "broken-line", x1: x, x2: x, y1: axisTop - 4, y2: geometry.bottom });
   make(line, "title", {}, byId("broken").textContent);
 }
 
@@ -282,47 +329,57 @@ function drawMessages(svg, geometry) {
   }
 }
 
-/* Drag to zoom in, or hover to show details. */
+/* Drag to zoom in, hover or tap to show details, and click in the margin to choose a node. */
 function listen(svg, geometry) {
   let start = null, selection = null;
-  const pointerX = (event) => {
-    const box = svg.getBoundingClientRect();
-    return Math.min(geometry.width - right, Math.max(left, (event.clientX - box.left) * geometry.width / box.width));
-  };
-  svg.setAttribute("viewBox", `0 0 ${geometry.width} ${geometry.bottom + 6}`);
+  const offsetX = (event) => event.clientX - svg.getBoundingClientRect().left;
+  const pointerX = (event) => Math.min(geometry.width - right, Math.max(geometry.left, offsetX(event)));
+  const nodeUnder = (event) =>
+    data.lane_order[Math.floor((event.clientY - svg.getBoundingClientRect().top - geometry.lanes) / geometry.lane)];
+  const endDrag = () => { selection?.remove(); start = selection = null; };
   svg.addEventListener("pointerdown", (event) => {
-    if (event.target.classList.contains("name")) return;
+    point(geometry.at(pointerX(event)), nodeUnder(event));
+    if (event.button !== 0 || offsetX(event) < geometry.left) return;
+    endDrag();
+    /* Keep receiving events when the drag leaves the chart. */
+    svg.setPointerCapture(event.pointerId);
     start = pointerX(event);
-    selection = make(svg, "rect", { class: "selection", x: start, y: 16, width: 0, height: geometry.bottom - 16 });
+    selection = make(svg, "rect", { class: "selection", x: start, y: axisTop + 16, width: 0, height: geometry.bottom - axisTop - 16 });
   });
   svg.addEventListener("pointermove", (event) => {
     const now = pointerX(event);
-    if (selection) {
-      selection.setAttribute("x", Math.min(start, now));
-      selection.setAttribute("width", Math.abs(now - start));
-    }
-    const box = svg.getBoundingClientRect();
-    const row = (event.clientY - box.top) * (geometry.bottom + 6) / box.height - geometry.lanes;
-    point(geometry.at(now), data.lane_order[Math.floor(row / geometry.lane)]);
+    selection?.setAttribute("x", Math.min(start, now));
+    selection?.setAttribute("width", Math.abs(now - start));
+    point(geometry.at(now), nodeUnder(event));
   });
   svg.addEventListener("pointerup", (event) => {
-    if (start === null) return;
-    const now = pointerX(event);
-    if (Math.abs(now - start) > 4) show(geometry.at(Math.min(start, now)), geometry.at(Math.max(start, now)));
-    else selection.remove();
-    start = selection = null;
+    const from = start, now = pointerX(event);
+    endDrag();
+    if (from !== null && Math.abs(now - from) > 8) show(geometry.at(from), geometry.at(now));
   });
-  svg.addEventListener("dblclick", () => show(whole.from, whole.to));
+  svg.addEventListener("pointercancel", endDrag);
+  svg.addEventListener("click", (event) => {
+    if (offsetX(event) < geometry.left && nodeUnder(event) !== undefined) choose(nodeUnder(event));
+  });
+  svg.addEventListener("dblclick", showAll);
+}
+
+function choose(node) {
+  view.node = view.node === node ? null : node;
+  byId("transcript").open = true;
+  draw();
 }
 
 function point(at, node) {
-  let text = `${seconds(Math.round(at))}: ${(100 * valueAt(data.curve, at)[1]).toFixed(1)} % of views are correct`;
+  let text = `${seconds(at)}: ${(100 * valueAt(data.curve, at)[1]).toFixed(1)} % of views are correct`;
   if (node !== undefined) {
     const [, [alive, suspect, dead, gone]] = valueAt(data.lanes[node], at);
     const activity = { up: "running", down: "not running", paused: "paused" }[valueAt(data.activities[node], at)[1]];
     text += `; ${nameOf(node)} is ${activity}, seen as alive by ${alive}, suspect by ${suspect}, dead by ${dead} and left by ${gone}`;
-    const [, quorum] = valueAt(data.quorums[node], at);
-    if (quorum) text += `; quorum: ${quorum}`;
+    for (const [kind, nodes] of activity === "running" ? statuses : []) {
+      const [, value] = valueAt(nodes[node], at);
+      if (value) text += `; ${kind}: ${value}`;
+    }
   }
   byId("pointer").textContent = text;
 }
@@ -333,21 +390,26 @@ function list() {
   const isAbout = (line) => name === null || line.split(/[^\w.-]+/).includes(name);
   const lines = data.entries.filter(([at, , line]) => at >= view.from && at <= view.to &&
     (!word || line.toLowerCase().includes(word)) && isAbout(line));
-  const shown = lines.slice(0, linesShown);
+  /* Keep the lines that led up to the failure. */
+  const showsLast = data.failure && data.failure.at >= view.from && data.failure.at <= view.to;
+  const shown = showsLast ? lines.slice(-linesShown) : lines.slice(0, linesShown);
+  const count = shown.length < lines.length ? `the ${showsLast ? "last" : "first"} ${shown.length}` : shown.length;
   const more = data.entries_total - data.entries.length;
-  byId("shown").textContent = `Showing ${shown.length} of ${lines.length} lines in this range` +
+  byId("shown").textContent = `Showing ${count} of ${lines.length} lines${name === null ? "" : ` about ${name}`} in this range` +
     (more > 0 ? ` (the report omits the first ${more} view changes and log lines)` : "");
   byId("entries").replaceChildren();
   for (const [, kind, line] of shown) make(byId("entries"), "li", { class: kind }, line);
 }
 
-/* Zooms to a time range, clamped to the run. */
-function show(from, to) {
-  const span = Math.min(whole.to, Math.max(1000, to - from));
-  view.from = Math.max(0, Math.min(from, whole.to - span));
+/* Zooms to the range between two times, clamped to the run. */
+function show(one, other) {
+  const span = Math.min(data.end, Math.max(spanMin, Math.round(Math.abs(other - one))));
+  view.from = Math.max(0, Math.min(Math.round(Math.min(one, other)), data.end - span));
   view.to = view.from + span;
   draw();
 }
+
+function showAll() { show(0, data.end); }
 
 function zoom(factor) {
   const middle = (view.from + view.to) / 2, half = (view.to - view.from) / 2 * factor;
@@ -359,28 +421,37 @@ function move(share) {
   show(view.from + by, view.to + by);
 }
 
-function aroundFailure() { show(data.failure.at - 5e6, data.failure.at + 1e6); }
+function aroundFailure() { show(data.failure.at - 5e6, Math.min(data.end, data.failure.at + 1e6)); }
 
 const actions = {
-  all: () => show(whole.from, whole.to), failure: aroundFailure,
+  all: showAll, failure: aroundFailure,
   closer: () => zoom(.5), farther: () => zoom(2), earlier: () => move(-.5), later: () => move(.5),
 };
 for (const [id, action] of Object.entries(actions)) byId(id).addEventListener("click", action);
 const keys = { "+": "closer", "-": "farther", ArrowLeft: "earlier", ArrowRight: "later", 0: "all" };
 document.addEventListener("keydown", (event) => {
-  if (event.target.tagName !== "INPUT" && keys[event.key]) actions[keys[event.key]]();
+  /* With a modifier, these keys zoom the page or go through the browser's history. */
+  if (event.ctrlKey || event.metaKey || event.altKey || event.target === byId("filter")) return;
+  if (keys[event.key]) actions[keys[event.key]]();
+});
+/* The keyboard's counterpart to hovering describes a lane at the end of the visible range. */
+byId("chart").addEventListener("focusin", ({ target }) => {
+  if (target.dataset.node) point(view.to, Number(target.dataset.node));
 });
 byId("messages").addEventListener("change", (event) => { view.messages = event.target.checked; draw(); });
 byId("filter").addEventListener("input", list);
-window.addEventListener("resize", draw);
+/* Phones change the window's height while scrolling, and a scroll bar changes only the chart's width. */
+new ResizeObserver(() => {
+  if (byId("chart").clientWidth !== Number(byId("chart").firstChild.getAttribute("width"))) requestAnimationFrame(draw);
+}).observe(byId("chart"));
 
 /* The URL fragment can select a time range and turn on messages, as in #from=1.5&to=2&messages. */
 function applyUrlHash() {
   const wanted = new URLSearchParams(location.hash.slice(1));
   view.messages = byId("messages").checked = wanted.has("messages");
-  if (wanted.has("from") || wanted.has("to")) {
-    show(1e6 * (wanted.get("from") ?? 0), wanted.has("to") ? 1e6 * wanted.get("to") : data.end);
-  } else draw();
+  const [from, to] = ["from", "to"].map((name) => Math.min(data.end, Math.max(0, 1e6 * parseFloat(wanted.get(name)))));
+  if (Number.isNaN(from) && Number.isNaN(to)) draw();
+  else show(Number.isNaN(from) ? 0 : from, Number.isNaN(to) ? data.end : to);
 }
 window.addEventListener("hashchange", applyUrlHash);
 

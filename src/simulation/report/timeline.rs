@@ -11,7 +11,7 @@ use crate::model::nodes::{NodeId, components};
 use crate::transcript::{FaultPhase, ProcessState, Transcript, TranscriptEntry};
 use phalanx_gossip::member::MemberState;
 
-/// The maximum number of samples in the convergence curve.
+/// The maximum number of evenly spaced samples in the convergence curve.
 const SAMPLES_MAX: u64 = 2_000;
 /// The maximum number of samples across all nodes. Without this, report size would grow
 /// quadratically with the node count.
@@ -26,8 +26,9 @@ type TimeSeries<T> = Vec<(u64, T)>;
 pub(super) struct ChartSeries {
     /// Each node's process state.
     pub(super) activities: Vec<TimeSeries<ProcessState>>,
-    /// Each node's quorum status, or an empty string while it is down or hasn't reported one.
-    pub(super) quorums: Vec<TimeSeries<&'static str>>,
+    /// For each kind of status that any node reported about itself, every node's values. A value is
+    /// empty while the node is down or hasn't reported one.
+    pub(super) statuses: BTreeMap<&'static str, Vec<TimeSeries<&'static str>>>,
     /// For each node, how many running nodes saw it as alive, suspect, dead and left.
     pub(super) lanes: Vec<TimeSeries<[usize; 4]>>,
     /// How each node was seen, indexed by subject and then by observer. Empty for large clusters.
@@ -42,12 +43,14 @@ pub(super) struct ChartSeries {
 impl ChartSeries {
     pub(super) fn new(transcript: &Transcript, end: u64) -> Self {
         let nodes = transcript.names().len();
-        let samples = STEPS_MAX / (nodes as u64).max(1);
-        let interval = end / samples.clamp(50, SAMPLES_MAX);
+        let samples = (STEPS_MAX / (nodes as u64).max(1)).clamp(50, SAMPLES_MAX);
+        // A sample merges the changes within an interval. The intervals shrink towards the end,
+        // since a failed run's report opens zoomed in on its last seconds.
+        let interval = |from: u64| (end / samples).min(end.saturating_sub(from) / (samples / 20));
         let mut views = ViewCounts::new(nodes);
         let mut series = Self {
             activities: vec![vec![(0, ProcessState::Down)]; nodes],
-            quorums: vec![vec![(0, "")]; nodes],
+            statuses: BTreeMap::new(),
             lanes: vec![Vec::new(); nodes],
             observers: if nodes <= OBSERVER_ROWS_MAX {
                 vec![vec![Vec::new(); nodes]; nodes]
@@ -60,7 +63,8 @@ impl ChartSeries {
         let mut changed_at = Some(0);
         for entry in transcript.entries() {
             let at = micros(transcript.elapsed(entry.at()));
-            if let Some(changed_at) = changed_at.take_if(|changed_at| at >= *changed_at + interval)
+            if let Some(changed_at) =
+                changed_at.take_if(|changed_at| at > *changed_at + interval(*changed_at))
             {
                 series.sample(changed_at, &views);
             }
@@ -78,7 +82,9 @@ impl ChartSeries {
                     push_if_changed(&mut series.activities[node.index()], at, *activity);
                     views.set_activity(node.index(), *activity);
                     if *activity == ProcessState::Down {
-                        push_if_changed(&mut series.quorums[node.index()], at, "");
+                        for nodes in series.statuses.values_mut() {
+                            push_if_changed(&mut nodes[node.index()], at, "");
+                        }
                     }
                 }
                 TranscriptEntry::Fault { fault, phase, .. } => {
@@ -88,7 +94,7 @@ impl ChartSeries {
                     };
                 }
                 TranscriptEntry::Quorum { node, status, .. } => {
-                    push_if_changed(&mut series.quorums[node.index()], at, status.as_str());
+                    series.set_status("quorum", *node, at, status.as_str());
                     continue;
                 }
                 _ => continue,
@@ -99,6 +105,12 @@ impl ChartSeries {
             series.sample(changed_at, &views);
         }
         series
+    }
+
+    fn set_status(&mut self, kind: &'static str, node: NodeId, at: u64, value: &'static str) {
+        let unreported = || vec![vec![(0, "")]; self.activities.len()];
+        let nodes = self.statuses.entry(kind).or_insert_with(unreported);
+        push_if_changed(&mut nodes[node.index()], at, value);
     }
 
     fn sample(&mut self, at: u64, views: &ViewCounts<'_>) {
@@ -203,6 +215,21 @@ mod tests {
             .rev()
             .find(|(at, _)| *at <= secs * 1_000_000);
         step.expect("the series should start at time 0").1
+    }
+
+    #[test]
+    fn final_changes_of_a_long_run_keep_their_times() {
+        let mut network = Network::new(NetworkOptions::default(), 1);
+        let nodes = network.add_plain_nodes(2);
+        // Nothing runs yet, so this costs nothing.
+        network.run_for(Duration::from_secs(100_000)).unwrap();
+        network.start_all();
+        network.run_for(Duration::from_secs(10)).unwrap();
+        network.crash(nodes[1]);
+        network.run_for(Duration::from_secs(10)).unwrap();
+        let series = ChartSeries::new(network.transcript(), 100_020_000_000);
+        let seen = [100_009, 100_019].map(|secs| value_at(&series.observers[1][0], secs));
+        assert_eq!(seen, ["alive", "dead"]);
     }
 
     /// The last of three nodes is isolated from 5 s to 40 s, killed at 60 s and restarted at 90 s.

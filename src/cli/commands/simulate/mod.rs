@@ -5,10 +5,12 @@
 //! | `files` | finding scenarios |
 //! | `overrides` | reading a broker's membership settings |
 //! | `seed_sweep` | running every scenario and seed in parallel |
+//! | `pages` | writing HTML reports |
 //! | `report` | printing the results |
 
 mod files;
 mod overrides;
+mod pages;
 mod report;
 mod seed_sweep;
 
@@ -21,6 +23,7 @@ use serde_json::json;
 use crate::term::exit::{CommandError, CommandResult, ExitStatus};
 use crate::term::output::{OutputFormat, print, print_json};
 use overrides::Overrides;
+use phalanx_common::escape_line;
 use phalanx_simulation::scenario;
 use report::SeedSweepReporter;
 
@@ -118,7 +121,7 @@ pub(crate) fn run(args: &SimulateArgs) -> CommandResult {
     if let Some(dir) = &args.report
         && let Err(error) = fs::create_dir_all(dir)
     {
-        let text = format!("--report {}: {error}", dir.display());
+        let text = escape_line(&format!("--report {}: {error}", dir.display()));
         return Err(CommandError::usage(text));
     }
     let jobs = seed_sweep::plan_jobs(&scenarios, &overrides, args);

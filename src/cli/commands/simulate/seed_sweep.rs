@@ -3,9 +3,9 @@
 //! The threads share nothing but the job list, so the results don't depend on how many there are.
 
 use std::collections::BTreeMap;
-use std::fs;
+use std::io;
 use std::num::NonZero;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::mpsc;
@@ -13,10 +13,9 @@ use std::thread;
 
 use super::SimulateArgs;
 use super::overrides::Overrides;
+use super::pages::{PageNames, write_page};
 use phalanx_simulation::TranscriptDetail;
-use phalanx_simulation::report::{
-    FaultImpact, HtmlReportMeta, RefusedJoins, fault_impacts, page, refused_joins,
-};
+use phalanx_simulation::report::{FaultImpact, RefusedJoins, fault_impacts, refused_joins};
 use phalanx_simulation::scenario::{
     LoadedScenario, RunOutcome, ScenarioCase, ScenarioCost, SimRunner, run,
 };
@@ -33,6 +32,8 @@ pub(super) struct SeedRun {
     /// Whether this is the scenario's last seed.
     pub(super) is_last: bool,
     pub(super) is_run_twice: bool,
+    /// Where to write the HTML report, if one was requested.
+    pub(super) page: Option<PathBuf>,
 }
 
 #[derive(Debug)]
@@ -43,8 +44,8 @@ pub(super) struct SeedRunResult {
     pub(super) refusals: Vec<RefusedJoins>,
     /// The second run's trace hash, if it differs from the first.
     pub(super) other_hash: Option<u64>,
-    /// The HTML report's path or the error from writing it, if a report was requested.
-    pub(super) page: Option<Result<PathBuf, String>>,
+    /// The result of writing the HTML report, if one was requested.
+    pub(super) page: Option<io::Result<()>>,
 }
 
 /// Lists all jobs in the order they will be reported.
@@ -54,19 +55,27 @@ pub(super) fn plan_jobs(
     args: &SimulateArgs,
 ) -> Vec<SeedRun> {
     let mut jobs = Vec::new();
+    let mut page_names = PageNames::default();
     for loaded in scenarios {
+        let stem = page_names.claim(&loaded.scenario.name);
         let is_quick = loaded.scenario.cost == ScenarioCost::Quick;
         let last = if args.large || is_quick {
             args.seeds.last
         } else {
             args.seeds.first
         };
-        jobs.extend((args.seeds.first..=last).map(|seed| SeedRun {
-            loaded: Arc::clone(loaded),
-            seed,
-            replay_command: overrides.replay_command(&loaded.file, seed),
-            is_last: seed == last,
-            is_run_twice: args.twice,
+        jobs.extend((args.seeds.first..=last).map(|seed| {
+            SeedRun {
+                loaded: Arc::clone(loaded),
+                seed,
+                replay_command: overrides.replay_command(&loaded.file, seed),
+                is_last: seed == last,
+                is_run_twice: args.twice,
+                page: args
+                    .report
+                    .as_ref()
+                    .map(|dir| dir.join(format!("{stem}-{seed}.html"))),
+            }
         }));
     }
     jobs
@@ -90,7 +99,7 @@ pub(super) fn run_all(
                 loop {
                     let index = next_index.fetch_add(1, Ordering::Relaxed);
                     let Some(job) = jobs.get(index) else { break };
-                    let result = run_job(job, args.report.as_deref());
+                    let result = run_job(job);
                     if sender.send((index, result)).is_err() {
                         break;
                     }
@@ -110,17 +119,20 @@ pub(super) fn run_all(
     });
 }
 
-fn run_job(job: &SeedRun, pages: Option<&Path>) -> SeedRunResult {
+fn run_job(job: &SeedRun) -> SeedRunResult {
     let case = job.loaded.case(job.seed);
     let detail = match case.nodes_len() {
-        _ if pages.is_none() => TranscriptDetail::default(),
+        _ if job.page.is_none() => TranscriptDetail::default(),
         0..=NODES_WITH_MESSAGES_MAX => TranscriptDetail::Packets,
         _ => TranscriptDetail::Views,
     };
     let mut runner = SimRunner::with_detail(&case, detail);
     let outcome = run(&case, &mut runner);
     let impacts = fault_impacts(&case, runner.network().transcript(), runner.elapsed());
-    let page = pages.map(|dir| write_page(dir, job, &case, &runner, &outcome, &impacts));
+    let page = job
+        .page
+        .as_ref()
+        .map(|file| write_page(file, job, &case, &runner, &outcome, &impacts));
     let again = job.is_run_twice.then(|| run_in_simulator(&case).trace_hash);
     SeedRunResult {
         other_hash: again.filter(|hash| *hash != outcome.trace_hash),
@@ -133,33 +145,4 @@ fn run_job(job: &SeedRun, pages: Option<&Path>) -> SeedRunResult {
 
 pub(super) fn run_in_simulator(case: &ScenarioCase) -> RunOutcome {
     run(case, &mut SimRunner::new(case))
-}
-
-/// Writes a run's HTML report to `dir` and returns its path.
-fn write_page(
-    dir: &Path,
-    job: &SeedRun,
-    case: &ScenarioCase,
-    runner: &SimRunner,
-    outcome: &RunOutcome,
-    impacts: &[FaultImpact],
-) -> Result<PathBuf, String> {
-    let meta = HtmlReportMeta {
-        title: &case.scenario.name,
-        description: &case.scenario.about,
-        tls: Some(job.loaded.tls),
-        replay_command: &job.replay_command,
-        expectations: case.scenario.describe_expectations(),
-        checks_invariants: true,
-        failure: outcome.failure.as_ref(),
-        duration: case.scenario.duration.0,
-        fault_spans: case.fault_spans(),
-        impacts,
-        ..HtmlReportMeta::default()
-    };
-    let file = dir.join(format!("{}-{}.html", case.scenario.name, case.seed));
-    match fs::write(&file, page(runner.network().transcript(), &meta)) {
-        Ok(()) => Ok(file),
-        Err(error) => Err(format!("{}: {error}", file.display())),
-    }
 }

@@ -9,7 +9,7 @@ use phalanx_test_support::isolated_command;
 use tempfile::TempDir;
 
 use crate::support::browser::HeadlessBrowser;
-use crate::support::webdriver::{BrowserPage, Viewport};
+use crate::support::webdriver::{ARROW_LEFT, BrowserPage, CONTROL, ENTER, Viewport};
 
 /// Runs five nodes for 60 s. Two are partitioned off from 5 s to 35 s, and one crashes at 45 s.
 fn partitioned_run() -> Network {
@@ -173,14 +173,28 @@ fn browser_report_labels_never_overlap() {
     };
     let dir = TempDir::new().unwrap();
     let report = report_fault(&dir, 50, "isolate: n50");
-    page.emulate("light", Viewport::DESKTOP);
     page.navigate(&format!("file://{}", report.display()));
-    let counts = page.run(
-        "const boxes = [...document.querySelectorAll('svg text')].map((text) => text.getBoundingClientRect());
-        const overlap = (a, b) => a !== b && a.left < b.right && b.left < a.right && a.top < b.bottom && b.top < a.bottom;
-        return { names: document.querySelectorAll('.name').length, overlapping: boxes.filter((a) => boxes.some((b) => overlap(a, b))).length }",
+    assert_eq!(
+        page.run("return document.querySelectorAll('.name').length"),
+        50
     );
-    assert_eq!(counts, serde_json::json!({ "names": 50, "overlapping": 0 }));
+    assert_labels_are_legible(&page);
+}
+
+/// Checks the contrast, and that no label overlaps another or is cut off.
+fn assert_labels_are_legible(page: &BrowserPage) {
+    page.assert_readable();
+    for viewport in [Viewport::PHONE, Viewport::DESKTOP] {
+        page.emulate("light", viewport);
+        let illegible = page.run(
+        "const texts = [...document.querySelectorAll('svg text')], box = (it) => it.getBoundingClientRect();
+            const overlap = (a, b) => a.left < b.right && b.left < a.right && a.top < b.bottom && b.top < a.bottom;
+            const { left, right } = box(document.getElementById('chart'));
+            const isCut = (text) => box(text).left < left || box(text).right > right;
+            return texts.filter((a) => isCut(a) || texts.some((b) => a !== b && overlap(box(a), box(b)))).map((it) => it.textContent)",
+    );
+        assert_eq!(illegible, serde_json::json!([]));
+    }
 }
 
 /// A three-node scenario that expects n3 to die even though nothing happens to it.
@@ -244,7 +258,7 @@ fn browser_shows_violated_expectation() {
         r#"role="button">n3<"#,
         r#"id="broken-line""#,
         r#"<li class="violation">"#,
-        "5 s – 11 s",
+        "5 s – 10 s",
     ] {
         assert!(drawn.contains(expected), "expected {expected} in {drawn}");
     }
@@ -270,4 +284,217 @@ fn unwritable_report_directory_is_usage_error() {
         stderr.starts_with(&format!("error: --report {}: ", file.display())),
         "{stderr}"
     );
+}
+
+/// Writes scenarios to `dir`, reports on them in `dir/pages`, and returns standard error.
+fn simulate(dir: &TempDir, scenarios: &[(&str, &str)], seeds: &str) -> String {
+    for (file, text) in scenarios {
+        let file = dir.path().join(file);
+        std::fs::create_dir_all(file.parent().unwrap()).unwrap();
+        std::fs::write(file, text).unwrap();
+    }
+    let output = isolated_command(env!("CARGO_BIN_EXE_phalanx"))
+        .current_dir(dir)
+        .args([
+            "simulate",
+            "--no-shrink",
+            "--report",
+            "pages",
+            "--seeds",
+            seeds,
+        ])
+        .args(scenarios.iter().map(|(file, _)| file))
+        .output()
+        .unwrap();
+    let stderr = String::from_utf8(output.stderr).unwrap();
+    assert!(stderr.contains("scenarios: "), "{stderr}");
+    stderr
+}
+
+fn read_page(dir: &TempDir, name: &str) -> String {
+    std::fs::read_to_string(dir.path().join("pages").join(name)).unwrap()
+}
+
+fn open_page(page: &BrowserPage, dir: &TempDir, name: &str) {
+    page.navigate("about:blank");
+    page.navigate(&format!("file://{}/pages/{name}", dir.path().display()));
+}
+
+const PASSING: &str = "{nodes: {count: 2}, duration: 2s, expect: {only_invariants: true}}";
+
+/// Fails at 20.1 s, during a pause and long before a crash, because n3 can't have a quorum.
+const INTERRUPTED: &str = "\
+duration: 100s
+nodes: {count: 3, config: {zeebe: {broker: {cluster: {clusterSize: 3}}}}}
+timeline:
+  - {id: split, at: 10s, partition: [n1..n2, n3], for: 30s}
+  - {at: 19s, pause: n1, for: 20s}
+  - {at: 60s, crash: n2}
+expect:
+  always:
+    - {quorum: {who: n3, as: majority}, from: 20100ms}
+";
+
+#[test]
+fn scenarios_of_the_same_name_get_separate_reports() {
+    let dir = TempDir::new().unwrap();
+    let stderr = simulate(
+        &dir,
+        &[("x/a.yaml", INTERRUPTED), ("y/a.yaml", PASSING)],
+        "1",
+    );
+    for (name, has_passed) in [("a-1.html", false), ("a~2-1.html", true)] {
+        assert!(stderr.contains(name), "{stderr}");
+        assert_eq!(
+            read_page(&dir, name).contains(r#""failure":null"#),
+            has_passed
+        );
+    }
+}
+
+#[test]
+fn index_is_kept_current_but_never_replaces_another_page() {
+    let dir = TempDir::new().unwrap();
+    let index = dir.path().join("pages/index.html");
+    simulate(&dir, &[("a.yaml", INTERRUPTED)], "1");
+    assert!(!index.exists());
+    simulate(&dir, &[("a.yaml", INTERRUPTED)], "1..2");
+    assert!(read_page(&dir, "index.html").contains("2 of 2 runs failed"));
+    simulate(&dir, &[("a.yaml", PASSING)], "1");
+    assert!(read_page(&dir, "index.html").contains("The run passed"));
+
+    std::fs::write(&index, "my site").unwrap();
+    let stderr = simulate(&dir, &[("a.yaml", PASSING)], "1..2");
+    assert!(stderr.contains("warning: not overwriting"), "{stderr}");
+    assert_eq!(read_page(&dir, "index.html"), "my site");
+}
+
+#[cfg(unix)]
+const HOSTILE_FILE: &str = "<b>\"a\" #?%41 {body}\u{1b}[2J\n\u{202e}.yaml";
+
+#[cfg(unix)]
+#[test]
+fn control_characters_reach_neither_reports_nor_their_names() {
+    let dir = TempDir::new().unwrap();
+    let scenario = PASSING.replacen('{', r#"{about: "a\u202eb\u009b", "#, 1);
+    let stderr = simulate(&dir, &[(HOSTILE_FILE, &scenario)], "1..2");
+    let names = stderr
+        .lines()
+        .filter_map(|line| Some(line.split_once(": pages/")?.1));
+    let mut texts: Vec<_> = names.map(|name| read_page(&dir, name)).collect();
+    assert_eq!(texts.len(), 3, "{stderr}");
+    texts.push(stderr);
+    for text in texts {
+        assert!(!text.contains(['\u{1b}', '\u{9b}', '\u{202e}']), "{text}");
+        assert!(!text.contains(r"\u001b"), "{text}");
+    }
+}
+
+#[cfg(unix)]
+#[ignore = "slow; run by `.ci/run book`"]
+#[test]
+fn browser_index_lists_failures_first() {
+    let Some(page) = BrowserPage::open() else {
+        return;
+    };
+    let dir = TempDir::new().unwrap();
+    simulate(
+        &dir,
+        &[("a.yaml", PASSING), (HOSTILE_FILE, INTERRUPTED)],
+        "1..2",
+    );
+    open_page(&page, &dir, "index.html");
+    let name = r#"<b>"a" #?%41 {body}\u{1b}[2J\n\u{202e}"#;
+    page.wait_for("h1", "2 of 4 runs failed");
+    page.wait_for("h3", name);
+    page.wait_for("li", "seed 1 expect.always[0], after 20.1s: ");
+    page.wait_for("#passed", "seed 2");
+    page.assert_readable();
+    page.tab_to("a");
+    page.press(ENTER);
+    page.wait_for("#title", name);
+    assert_eq!(page.text("#verdict"), "FAIL");
+}
+
+#[ignore = "slow; run by `.ci/run book`"]
+#[test]
+fn browser_report_stops_where_the_run_stopped() {
+    let Some(page) = BrowserPage::open() else {
+        return;
+    };
+    let dir = TempDir::new().unwrap();
+    simulate(&dir, &[("a.yaml", INTERRUPTED)], "1");
+    page.emulate("light", Viewport::DESKTOP);
+    open_page(&page, &dir, "a-1.html");
+    let chart = || page.run("return chart.textContent").to_string();
+    assert!(chart().contains("failed at 20.1 s"), "{}", chart());
+    page.wait_for("#facts", "20.1 s of the planned 100 s");
+    page.wait_for("#facts", "A dash marks");
+    page.press("0");
+    assert_eq!(page.text("#window"), "0 s – 20.1 s");
+    assert!(chart().contains("pause n1, 19 s to the end"), "{}", chart());
+    assert!(!page.run("return data.faults").to_string().contains("crash"));
+
+    page.wait_for("#legend", "quorum: minority");
+    let minorities = page.run("return chart.querySelectorAll('rect.minority').length");
+    assert_eq!(minorities, 1);
+    assert_labels_are_legible(&page);
+
+    for (fragment, range) in [
+        ("from=abc", "15.1 s – 20.1 s"),
+        ("from=abc&to=5", "0 s – 5 s"),
+        ("from=9&to=5", "5 s – 9 s"),
+        ("from=-Infinity&to=1e999", "0 s – 20.1 s"),
+        ("from=500", "20.09 s – 20.1 s"),
+    ] {
+        open_page(&page, &dir, &format!("a-1.html#{fragment}"));
+        assert_eq!(page.text("#window"), range, "{fragment}");
+    }
+    assert_eq!(page.console_errors(), [""; 0]);
+}
+
+#[ignore = "slow; run by `.ci/run book`"]
+#[test]
+fn browser_report_works_with_keyboard_mouse_and_touch() {
+    let Some(page) = BrowserPage::open() else {
+        return;
+    };
+    let dir = TempDir::new().unwrap();
+    simulate(&dir, &[("a.yaml", INTERRUPTED)], "1");
+    page.emulate("light", Viewport::DESKTOP);
+    open_page(&page, &dir, "a-1.html#from=8&to=16");
+    let last_name = "[data-node='2']";
+
+    page.tab_to(last_name);
+    assert_eq!(page.focused(), ("button".to_owned(), "n3".to_owned()));
+    page.wait_for("#pointer", "n3 is running");
+    page.wait_for("#pointer", "quorum: minority");
+    page.press(&format!(" +{ARROW_LEFT}"));
+    page.wait_for("#shown", "lines about n3");
+    assert_eq!(page.text("#window"), "8 s – 12 s");
+    assert!(page.has_focus(last_name));
+    page.press_with(CONTROL, "+");
+    assert_eq!(page.text("#window"), "8 s – 12 s");
+
+    // The drag ends above the chart and beyond its right edge.
+    let [x, y] = page.locate("svg");
+    page.drag("mouse", [x, y], [1279, 1]);
+    assert_eq!(
+        page.run("return chart.querySelector('.selection')"),
+        serde_json::Value::Null
+    );
+    let window = page.text("#window");
+    assert!(
+        window.starts_with("9.") && window.ends_with("– 12 s"),
+        "{window}"
+    );
+
+    page.emulate("light", Viewport::PHONE);
+    for (node, name) in ["n1", "n2", "n3"].iter().enumerate() {
+        let [_, y] = page.locate(&format!("[data-node='{node}']"));
+        page.drag("touch", [300, y], [300, y]);
+        page.wait_for("#pointer", &format!("; {name} is "));
+        page.drag("touch", [60, y], [60, y]);
+        page.wait_for("#shown", &format!("lines about {name}"));
+    }
 }
