@@ -1,9 +1,14 @@
 // HTTP client for the management API.
 
-const TOKEN = "phalanx.token";
 const RESPONSE_TIMEOUT = 8_000;
 // The server sends a heartbeat every 15 s.
 const IDLE_TIMEOUT = 40_000;
+
+// The token to send, or null.
+let token = null;
+// The node's clock at its last response, and the browser's monotonic clock at the same moment. The
+// browser's own date may be wrong, so it never decides an age.
+const nodeClock = { at: Date.now(), receivedAt: performance.now() };
 
 class HttpError extends Error {
   constructor({ status, headers }, text) {
@@ -14,8 +19,13 @@ class HttpError extends Error {
   }
 }
 
+// Says why a request failed, without the browser's jargon.
+function describeError(error) {
+  if (error instanceof HttpError) return error.message;
+  return { TimeoutError: "timed out", SyntaxError: "invalid response" }[error.name] ?? "connection failed";
+}
+
 async function request(path, signal) {
-  const token = sessionStorage.getItem(TOKEN);
   const headers = token ? { Authorization: `Bearer ${token}` } : {};
   // `fetch` rejects URLs that contain a password, as the page's own URL might.
   const url = new URL(path, location.origin + location.pathname);
@@ -29,8 +39,14 @@ async function request(path, signal) {
 }
 
 async function getJson(path, timeout = RESPONSE_TIMEOUT) {
-  return (await request(path, AbortSignal.timeout(timeout))).json();
+  const response = await request(path, AbortSignal.timeout(timeout));
+  const body = await response.json();
+  Object.assign(nodeClock, { at: Date.parse(response.headers.get("Date")) || Date.now(), receivedAt: performance.now() });
+  return body;
 }
+
+// Estimates the node's current time.
+const nodeNow = () => nodeClock.at + performance.now() - nodeClock.receivedAt;
 
 // Like `getJson`, but returns null on a 404.
 async function getJsonOrNull(path) {

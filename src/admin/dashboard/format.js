@@ -17,15 +17,18 @@ const svg = (name, attributes = {}, ...children) => fill(document.createElementN
 // Skip redrawing unchanged parts, which would clear the user's text selection.
 const drawn = new Map();
 function draw(id, value, make) {
-  const key = JSON.stringify(value);
+  // Times gain a date at midnight.
+  const key = JSON.stringify([value, today()]);
   if (drawn.get(id) === key) return;
   drawn.set(id, key);
   byId(id).replaceChildren(...[make()].flat());
 }
 
-function setText(id, text) {
-  if (byId(id).textContent !== text) byId(id).textContent = text;
+function replaceText(element, text) {
+  if (element.textContent !== text) element.textContent = text;
 }
+
+const setText = (id, text) => replaceText(byId(id), text);
 
 const byName = new Intl.Collator("en", { numeric: true }).compare;
 const plural = (count, one, many = `${one}s`) => `${count} ${count === 1 ? one : many}`;
@@ -37,10 +40,12 @@ const short = (text, length) => (text.length > length ? `${text.slice(0, length 
 const SIGN = { alive: "", suspect: "?", dead: "✕", left: "–" };
 const sign = (state) => el("i", { class: state, "aria-hidden": "true" }, SIGN[state] ?? "");
 
+const today = () => new Date(nodeNow()).toDateString();
+
 // Formats a local time, adding the date unless it is today.
 function clock(at) {
   const time = new Date(at);
-  const day = time.toDateString() === new Date().toDateString() ? "" : `${time.toLocaleDateString("en-CA")} `;
+  const day = time.toDateString() === today() ? "" : `${time.toLocaleDateString("en-CA")} `;
   return day + time.toLocaleTimeString("en-GB");
 }
 
@@ -48,16 +53,17 @@ const moment = (at) => el("time", { datetime: at, title: at }, clock(at));
 const age = (at) => el("time", { datetime: at, title: at, "data-age": "" }, `${elapsed(at)} ago`);
 const lasting = (since) => el("time", { datetime: since, title: since, "data-lasting": "" }, `for ${elapsed(since)}`);
 
+// Ages are measured up to the node's last response, so they stop while it isn't responding.
 function elapsed(at) {
-  const secs = Math.max(0, Math.round((Date.now() - new Date(at)) / 1000));
+  const secs = Math.max(0, Math.floor((nodeClock.at - new Date(at)) / 1000));
   if (secs < 60) return `${secs < 10 ? secs : 10 * Math.floor(secs / 10)} s`;
-  if (secs < 5400) return `${Math.round(secs / 60)} min`;
-  return secs < 172_800 ? `${Math.round(secs / 3600)} h` : `${Math.round(secs / 86_400)} days`;
+  if (secs < 7200) return `${Math.floor(secs / 60)} min`;
+  return secs < 172_800 ? `${Math.floor(secs / 3600)} h` : `${Math.floor(secs / 86_400)} days`;
 }
 
 function renewAges() {
-  for (const element of document.querySelectorAll("time[data-age]")) element.textContent = `${elapsed(element.dateTime)} ago`;
-  for (const element of document.querySelectorAll("time[data-lasting]")) element.textContent = `for ${elapsed(element.dateTime)}`;
+  for (const element of document.querySelectorAll("time[data-age]")) replaceText(element, `${elapsed(element.dateTime)} ago`);
+  for (const element of document.querySelectorAll("time[data-lasting]")) replaceText(element, `for ${elapsed(element.dateTime)}`);
 }
 
 function roundTrip(micros) {
@@ -67,5 +73,6 @@ function roundTrip(micros) {
 
 function percent(part, whole) {
   const share = (100 * part) / whole;
-  return share > 0 && share < 1 ? "< 1 %" : `${Math.round(share)} %`;
+  if (share > 0 && share < 1) return "< 1 %";
+  return share > 99 && share < 100 ? "> 99 %" : `${Math.round(share)} %`;
 }

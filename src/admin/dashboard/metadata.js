@@ -28,22 +28,29 @@ async function refreshMetadata({ members, metadata_versions }) {
     }
     setText("metadata-error", "");
   } catch (error) {
-    setText("metadata-error", `Failed to update the metadata (${error.message}); retrying.`);
+    setText("metadata-error", `Failed to update the metadata (${describeError(error)}); retrying.`);
   }
   isFetchingMetadata = false;
 }
 
+// Adds and removes cards without touching the rest, since moving a card would take away its focus.
 function drawMetadata(ids) {
-  for (const id of metadataCards.keys()) {
-    if (!ids.includes(id)) metadataCards.delete(id);
+  const listed = new Set(ids);
+  for (const [id, { element }] of metadataCards) {
+    if (listed.has(id)) continue;
+    if (element.contains(document.activeElement)) byId("metadata").focus({ preventScroll: true });
+    element.remove();
+    metadataCards.delete(id);
   }
-  for (const id of ids.filter((id) => !metadataCards.has(id))) {
-    const summary = el("summary", {}, el("b", {}, `Member ${id}`), " ", el("small", {}, "loading …"));
-    metadataCards.set(id, { element: el("details", { "data-member": id }, summary, el("dl")) });
+  let following = null;
+  for (const id of [...ids].reverse()) {
+    if (!metadataCards.has(id)) {
+      const summary = el("summary", {}, el("b", {}, `Member ${id}`), " ", el("small", {}, "loading …"));
+      metadataCards.set(id, { element: byId("metadata").insertBefore(el("details", { "data-member": id }, summary, el("dl")), following) });
+    }
+    following = metadataCards.get(id).element;
   }
-  draw("metadata", ids, () => ids.length
-    ? ids.map((id) => metadataCards.get(id).element)
-    : el("p", { class: "none" }, ...sentence("no metadata yet. To set a key, run `phalanx metadata set KEY VALUE --admin URL` or call `Node::set_metadata`")));
+  byId("no-metadata").hidden = ids.length > 0;
 }
 
 function fillMetadataCard(card, { version, values, binary }) {

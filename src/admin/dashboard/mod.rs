@@ -17,6 +17,7 @@ const STYLE: &str = include_str!("page.css");
 const SCRIPT: &str = concat!(
     include_str!("api.js"),
     include_str!("format.js"),
+    include_str!("token.js"),
     include_str!("summary.js"),
     include_str!("connectivity.js"),
     include_str!("metadata.js"),

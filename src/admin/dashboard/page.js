@@ -3,20 +3,20 @@
 const POLL = 2_000;
 const POLL_AFTER_EVENT = 500;
 const CERTIFICATES = 60_000;
-const DOCTOR = 35_000;
 
-const view = { diagnosis: null, topology: null, refusals: [], certificates: null, peerChecks: null };
+const view = { diagnosis: null, topology: null, refusals: [], certificates: null };
 // Newest first, or null until they have been fetched.
 let events = null;
 let [lastResponse, locked, running] = [null, false, false];
 let [next, streaming] = [null, true];
-let [certificatesAt, memberEventAt] = [0, 0];
+let [certificatesAt, memberEventAt] = [-Infinity, -Infinity];
 let [isPolling, needsPoll] = [false, false];
 
+const ownGeneration = (topology) => topology?.members.find(({ self }) => self).generation;
+
 function drawAll() {
-  if (!view.topology) return;
   byId("panels").hidden = false;
-  for (const part of [drawSummary, drawMembers, drawPairs, drawCheckResult, drawRefusals, drawCertificates]) part(view);
+  for (const part of [drawSummary, drawMembers, drawPairs, drawRefusals, drawCertificates, renewAges]) part(view);
   const { name, origin, formed } = view.topology.cluster;
   setText("cluster", origin ? `${name}, formed ${formed.replace("T", " ")} (origin id ${origin})` : `${name}, not formed yet (no other members seen)`);
 }
@@ -37,28 +37,37 @@ async function poll() {
   if (isPolling) return;
   isPolling = true;
   try {
-    const [topology, refusals, diagnosis] = await Promise.all(["topology", "refusals", "problems"].map((path) => getJson(path)));
-    const now = Date.now();
-    const hasChanged = JSON.stringify(diagnosis) !== JSON.stringify(view.diagnosis);
-    if (hasChanged || now - certificatesAt > CERTIFICATES || memberEventAt >= certificatesAt) {
-      view.certificates = await getJsonOrNull("certificates");
-      certificatesAt = now;
-    }
-    Object.assign(view, { topology, refusals, diagnosis });
-    lastResponse = Date.now();
+    await refresh();
+    if (locked) return;
+    if (isAskingForToken()) acceptToken();
     drawAll();
     drawLink(null);
     // Not awaited, so that a large download never delays news of a failure.
-    refreshMetadata(topology);
+    refreshMetadata(view.topology);
   } catch (error) {
     if (error.needsToken) return lock();
-    drawLink(error.name === "TimeoutError" ? "timed out" : error.message);
+    if (isAskingForToken()) return lock(`Could not check the token (${describeError(error)}). Try again.`);
+    drawLink(describeError(error));
   } finally {
     isPolling = false;
     // Redrawing for each event would be too slow in a busy cluster.
     drawTimeline(events);
   }
   schedulePoll(needsPoll ? POLL_AFTER_EVENT : POLL);
+}
+
+async function refresh() {
+  const [topology, refusals, diagnosis] = await Promise.all(["topology", "refusals", "problems"].map((path) => getJson(path)));
+  const now = performance.now();
+  const isBack = document.body.classList.contains("lost") || ownGeneration(topology) !== ownGeneration(view.topology);
+  const hasChanged = JSON.stringify(diagnosis) !== JSON.stringify(view.diagnosis);
+  if (isBack || hasChanged || now - certificatesAt > CERTIFICATES || memberEventAt >= certificatesAt) {
+    view.certificates = await getJsonOrNull("certificates");
+    certificatesAt = now;
+  }
+  if (isBack && pairTest?.error) pairTest = null;
+  Object.assign(view, { topology, refusals, diagnosis });
+  lastResponse = nodeClock.at;
 }
 
 function schedulePoll(delay) {
@@ -69,62 +78,68 @@ function schedulePoll(delay) {
   else next = setTimeout(poll, delay);
 }
 
-function handleMessage({ event, data }) {
-  if (event === "event") {
-    events = keepNewest([data, ...events]);
-    if (data.kind.startsWith("Member")) memberEventAt = Date.now();
-  }
-  if (event === "lagged") {
-    const text = data.count ? `missed ${plural(data.count, "event")}` : "the node restarted";
-    events = [{ id: `lagged-${Date.now()}`, at: new Date().toISOString(), kind: "Lagged", text }, ...events];
-  }
-  // Only the first event sets the timer, or a steady stream of them would postpone the poll indefinitely.
+// Only the first event sets the timer, or a steady stream of them would postpone the poll indefinitely.
+function pollSoon() {
   if (!needsPoll) schedulePoll(POLL_AFTER_EVENT);
   needsPoll = true;
-  return data.id ?? null;
+}
+
+// Replaces the events with the node's own list, and returns the id to stream from. If the node has restarted, the
+// earlier events are kept, since it no longer has them.
+async function loadEvents() {
+  const recent = await getJson("events/recent");
+  // An id starts with the node's generation, which is its start time.
+  const generation = parseInt(recent.last);
+  const restart = { id: `${generation}-restart`, at: new Date(generation).toISOString(), kind: "Restarted", text: "the node restarted" };
+  const earlier = (events ?? []).filter(({ id }) => parseInt(id) !== generation);
+  events = keepNewest([...recent.events.reverse(), ...(earlier.length ? [restart] : []), ...earlier]);
+  drawTimeline(events);
+  return recent.last;
 }
 
 async function streamEvents() {
   let last = null;
   while (!locked) {
     try {
-      if (last === null) {
-        const recent = await getJson("events/recent");
-        events = recent.events.reverse();
-        last = recent.last;
-        drawTimeline(events);
-      }
+      last ??= await loadEvents();
       streaming = true;
-      for await (const message of messages(last)) last = handleMessage(message) ?? last;
+      for await (const { event, data } of messages(last)) {
+        pollSoon();
+        if (event !== "event") {
+          // The stream has skipped events, because the node restarted or we fell behind.
+          last = null;
+          break;
+        }
+        last = data.id;
+        events = keepNewest([data, ...events]);
+        if (data.kind.startsWith("Member")) memberEventAt = performance.now();
+      }
     } catch (error) {
-      if (error.needsToken) lock();
+      // While a token is being checked, this may be the answer to the previous one.
+      if (error.needsToken && !isAskingForToken()) lock();
     }
     streaming = false;
     await new Promise((resolve) => setTimeout(resolve, POLL));
   }
 }
 
-function lock() {
+function lock(problem = token ? "Invalid token." : "") {
   if (locked) return;
   locked = true;
   clearTimeout(next);
   document.body.dataset.level = "wait";
   document.title = "Locked – Phalanx";
   setText("verdict", "Token required");
-  setText("unlock-error", sessionStorage.getItem(TOKEN) ? "Invalid token." : "");
-  sessionStorage.removeItem(TOKEN);
   byId("attention").replaceChildren();
   setText("cluster", "");
   byId("panels").hidden = true;
-  byId("unlock").hidden = false;
   drawn.clear();
   drawLink("");
-  byId("token").focus();
+  askForToken(problem);
 }
 
 async function start() {
   locked = false;
-  byId("unlock").hidden = true;
   await poll();
   if (locked || running) return;
   running = true;
@@ -134,28 +149,28 @@ async function start() {
 
 byId("unlock").addEventListener("submit", (event) => {
   event.preventDefault();
-  sessionStorage.setItem(TOKEN, byId("token").value.trim());
-  byId("token").value = "";
+  // The form stays visible while a token is being checked.
+  if (!locked || !readToken()) return;
   setText("verdict", "Connecting …");
   start();
 });
 
 byId("filter").addEventListener("input", () => drawTimeline(events));
 
-byId("check-pairs").addEventListener("click", async ({ target }) => {
-  target.disabled = true;
-  view.peerChecks = null;
-  setText("check-result", "Testing …");
+byId("check-pairs").addEventListener("click", async () => {
+  if (pairTest?.isRunning) return;
+  pairTest = { isRunning: true };
+  if (view.topology) drawPairs(view);
   try {
-    view.peerChecks = { pairs: await getJson("doctor", DOCTOR), at: Date.now() };
-    drawAll();
+    pairTest = await testPairs();
   } catch (error) {
     if (error.needsToken) lock();
-    setText("check-result", capital(error.message));
+    pairTest = { at: nodeNow(), error: describeError(error) };
   }
-  target.disabled = false;
+  if (view.topology) drawPairs(view);
+  schedulePoll(0);
 });
 
 document.addEventListener("visibilitychange", () => schedulePoll(0));
-setInterval(renewAges, 5_000);
+loadToken();
 start();

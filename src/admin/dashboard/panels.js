@@ -8,19 +8,22 @@ const RANK = { dead: 0, suspect: 1, alive: 2, left: 3 };
 const LEVEL = {
   MemberDied: "act", Stopped: "act", CertificateExpired: "act", QuorumLost: "act",
   Paused: "watch", ReloadFailed: "watch",
-  MemberSuspected: "watch", UdpUnreachable: "watch", AddressTaken: "watch", ClustersMerged: "watch", Refused: "watch", JoinRefused: "watch", Alone: "watch", Lagged: "watch",
+  MemberSuspected: "watch", UdpUnreachable: "watch", AddressTaken: "watch", ClustersMerged: "watch", Refused: "watch", JoinRefused: "watch", Alone: "watch", Restarted: "watch",
   MemberJoined: "good", MemberRefuted: "good", UdpReachable: "good", Ready: "good", QuorumGained: "good",
 };
 
-// Recent round-trip times per member, collected since the page was opened.
-const history = new Map();
-function recordRoundTrips({ links }) {
-  for (const { member, probes } of links) {
-    if (probes?.round_trip_micros == null) continue;
-    const kept = history.get(member) ?? { probes: 0, trips: [] };
-    if (kept.probes !== probes.probes) kept.trips = [...kept.trips, probes.round_trip_micros].slice(-HISTORY_MAX);
-    history.set(member, { probes: probes.probes, trips: kept.trips });
-  }
+// Recent round-trip times per member, collected since the page was opened or either end restarted.
+let history = new Map();
+function recordRoundTrips({ members, links, observer }) {
+  const generations = new Map(members.map(({ id, generation }) => [id, generation]));
+  history = new Map(links.map(({ member, probes }) => {
+    const ends = `${generations.get(observer)} ${generations.get(member)}`;
+    const kept = history.get(member)?.ends === ends ? history.get(member) : { answered: 0, trips: [] };
+    // A lost probe leaves the previous round trip in place.
+    const answered = probes ? probes.probes - probes.lost : 0;
+    const isNew = probes?.round_trip_micros != null && answered !== kept.answered;
+    return [member, { ends, answered, trips: isNew ? [...kept.trips, probes.round_trip_micros].slice(-HISTORY_MAX) : kept.trips }];
+  }));
 }
 
 function spark(trips) {
@@ -78,10 +81,13 @@ function keepNewest(events) {
   return events.filter((event) => !isRefusal(event) || ++refusals <= REFUSALS_KEPT).slice(0, EVENTS_KEPT + REFUSALS_KEPT);
 }
 
+const searchedText = ({ text, kind, member, by, address, code, cause, death_cause, correlation, keys }) =>
+  [text, kind, member, by, address, code, cause, death_cause, correlation, keys].flat().join(" ").toLowerCase();
+
 function drawTimeline(events) {
   if (!events) return;
   const wanted = byId("filter").value.trim().toLowerCase();
-  const found = events.filter(({ text, member, address }) => `${text} ${member ?? ""} ${address ?? ""}`.toLowerCase().includes(wanted));
+  const found = events.filter((event) => searchedText(event).includes(wanted));
   const listed = [];
   // Collapse consecutive refusals with the same code, so that unauthenticated peers can't flood the timeline.
   const refused = new Map();
@@ -94,8 +100,9 @@ function drawTimeline(events) {
     else break;
     if (code && !before) refused.set(code, listed.at(-1));
   }
-  draw("timeline", listed.map(({ id, times }) => [id, times]), () => listed.length
-    ? listed.map(({ at, kind, text, code, times }) => el("li", { class: LEVEL[kind] ?? "", "data-kind": kind }, moment(at), el("span", {}, text, times > 1 ? el("small", {}, code ? ` latest of ${times}` : ` ${times} times`) : null)))
+  draw("timeline", [wanted, listed.map(({ id, times }) => [id, times])], () => listed.length
+    ? listed.map(({ at, kind, text, code, correlation, times }) => el("li", { class: LEVEL[kind] ?? "", "data-kind": kind }, moment(at),
+        el("span", {}, text, correlation ? el("small", {}, ` (${correlation})`) : null, times > 1 ? el("small", {}, code ? ` latest of ${times}` : ` ${times} times`) : null)))
     : [el("li", {}, wanted ? "No matching events." : "No events yet.")]);
 }
 
@@ -111,9 +118,9 @@ function drawRefusals({ refusals }) {
   ]);
 }
 
-function timeLeft({ not_after, days_left }) {
-  const minutes = Math.max(0, Math.floor((new Date(not_after) - Date.now()) / 60_000));
-  return days_left ? plural(days_left, "day") : minutes >= 60 ? plural(Math.floor(minutes / 60), "hour") : plural(minutes, "minute");
+function timeLeft({ not_after }) {
+  const minutes = Math.max(0, Math.floor((new Date(not_after) - nodeClock.at) / 60_000));
+  return minutes >= 1440 ? plural(Math.floor(minutes / 1440), "day") : minutes >= 60 ? plural(Math.floor(minutes / 60), "hour") : plural(minutes, "minute");
 }
 
 // The problems that concern this node's certificate or a listed member's, with any label to show instead of the time left.

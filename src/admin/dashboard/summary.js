@@ -7,7 +7,7 @@ const sentence = (text) => `${capital(text)}.`.split("`").map((part, index) => (
 
 function drawSummary({ diagnosis: { summary, alive, expected, problems } }) {
   document.body.dataset.level = problems.length ? SEVERITY[problems[0].severity] : "calm";
-  document.title = `${problems.length ? "(!) " : ""}${alive} of ${expected} alive – Phalanx`;
+  document.title = `${problems.length ? "(!) " : ""}${alive < expected ? `${alive} of ${expected}` : alive} alive – Phalanx`;
   setText("verdict", capital(summary));
   draw("attention", problems, () => problems.length
     ? problems.map(({ code, severity, text, remedy }) =>

@@ -4,19 +4,19 @@ use std::fs;
 
 use phalanx_test_support::TestCa;
 use rcgen::CertificateParams;
+use serde_json::Value;
 
 use crate::cli::daemon::log_flood::{INVALID_FRAME, send_and_close};
 use crate::cli::fixture::{
-    BrokerFixture, BrokerProcess, BrokerSecurity, TIMEOUT, alive, all_but, request, wait_for_view,
+    BrokerFixture, BrokerProcess, BrokerSecurity, TIMEOUT, alive, all_but, phalanx, request,
+    wait_for_view,
 };
 use crate::support::browser::save_screenshot;
-use crate::support::wait_until;
-use crate::support::webdriver::{BrowserPage, Viewport};
+use crate::support::webdriver::{BrowserPage, ENTER, TAB, Viewport};
+use crate::support::{ChildProcess, wait_until};
 use crate::tls::openssl_recipes::NodeCertFiles;
 
 const TOKEN: &str = "8d6bff1b2c0e4a7f93";
-const TAB: &str = "\u{E004}";
-const ENTER: &str = "\u{E007}";
 
 #[ignore = "slow; run by `.ci/run book`"]
 #[test]
@@ -241,10 +241,12 @@ pub(crate) fn visit(page: &BrowserPage, fixture: &BrokerFixture) {
 
 fn assert_connectivity_check(page: &BrowserPage) {
     assert_eq!(cells(page, "verifies"), [""; 0]);
+    wait_for_cells(page, "sees", &["0 sees 1", "0 sees 2"]);
     page.run("document.getElementById('check-pairs').click()");
     page.wait_for("#check-result", "All 6 pairs passed");
-    wait_for_cells(page, "sees", &["0 sees 1", "0 sees 2"]);
     let verified = [
+        "0 reaches and trusts 1",
+        "0 reaches and trusts 2",
         "1 reaches and trusts 0",
         "1 reaches and trusts 2",
         "2 reaches and trusts 0",
@@ -284,6 +286,7 @@ fn assert_death_is_shown(page: &BrowserPage, brokers: &mut [BrokerProcess]) {
     });
     page.wait_for("#attention", "Member 2 missed a probe");
     page.wait_for("#members tr[data-member='2']", "suspected by ");
+    page.assert_readable();
     brokers[2].signal("KILL");
     brokers[2].wait();
     wait_for_view(&[&brokers[0]], &all_but(0..3, 2, "dead"));
@@ -306,7 +309,11 @@ fn assert_death_is_shown(page: &BrowserPage, brokers: &mut [BrokerProcess]) {
         "2 was declared dead (",
     );
     wait_for_cells(page, "holds-dead", &["0 sees 2 as dead"]);
-    wait_for_cells(page, "verifies", &["1 reaches and trusts 0"]);
+    wait_for_cells(
+        page,
+        "verifies",
+        &["0 reaches and trusts 1", "1 reaches and trusts 0"],
+    );
     let title = page.run("return document.title");
     assert_eq!(title, "(!) 2 of 3 alive – Phalanx");
     wait_until("member 2's metadata is gone", TIMEOUT, || {
@@ -316,12 +323,24 @@ fn assert_death_is_shown(page: &BrowserPage, brokers: &mut [BrokerProcess]) {
 }
 
 fn assert_accessible(page: &BrowserPage) {
+    page.assert_readable();
     page.emulate("dark", Viewport::PHONE);
-    let widths = page.run("return [document.documentElement.scrollWidth, innerWidth]");
-    assert_eq!(
-        widths[0], widths[1],
-        "the page should not scroll horizontally"
+    let lowest = page.run(
+        "const top = (section) => section.getBoundingClientRect().top;
+        return [...document.querySelectorAll('section')].sort((a, b) => top(b) - top(a))[0].className",
     );
+    assert_eq!(lowest, "timeline", "the events should bury no other panel");
+    let lines = page.run(
+        "const address = document.querySelector('#members .address');
+        const real = address.textContent;
+        address.textContent = '[2001:db8:85a3::8a2e:370:7334]:26502';
+        const range = new Range();
+        range.selectNodeContents(address);
+        const lines = range.getClientRects().length;
+        address.textContent = real;
+        return lines",
+    );
+    assert_eq!(lines, 1, "an address should not wrap");
     let heights = page.run(
         "const { scrollHeight, clientHeight } = document.getElementById('timeline'); return [scrollHeight, clientHeight]",
     );
@@ -334,7 +353,7 @@ fn assert_accessible(page: &BrowserPage) {
 
     page.run("document.activeElement.blur(); scrollTo(0, 0)");
     let mut focused = Vec::new();
-    for _ in 0..8 {
+    for _ in 0..14 {
         page.press(TAB);
         // The two metadata summaries have no standard role to compare.
         if page.text("#metadata summary:focus").is_empty() {
@@ -345,11 +364,17 @@ fn assert_accessible(page: &BrowserPage) {
     }
     let expected = [
         ("link", "Skip to main content"),
+        ("link", "Connectivity"),
+        ("link", "Refusals"),
+        ("link", "Certificates"),
+        ("link", "Metadata"),
+        ("link", "Events"),
         ("region", "Members"),
-        ("searchbox", "Filter events"),
-        ("log", "Events"),
         ("region", "Connectivity"),
         ("button", "Test all pairs"),
+        ("region", "Certificates"),
+        ("searchbox", "Filter events"),
+        ("log", "Events"),
     ];
     let expected = expected.map(|(role, name)| (role.to_owned(), name.to_owned()));
     assert_eq!(focused, expected);
@@ -357,6 +382,17 @@ fn assert_accessible(page: &BrowserPage) {
     page.press("suspected");
     page.wait_for("#timeline", "2 is suspected by ");
     assert!(!page.text("#timeline").contains("joined"));
+
+    let refusal = page.text("#refusals article small");
+    let (_, correlation) = refusal.rsplit_once(' ').unwrap();
+    for (wanted, found) in [
+        ("MemberDied", "declared dead"),
+        (correlation, "was refused"),
+    ] {
+        page.run("document.getElementById('filter').select()");
+        page.press(wanted);
+        page.wait_for("#timeline li:only-child", found);
+    }
 }
 
 fn assert_no_external_requests(page: &BrowserPage, fixture: &BrokerFixture) {
@@ -386,6 +422,7 @@ fn assert_disconnect_is_shown(page: &BrowserPage, brokers: Vec<BrokerProcess>) {
     page.wait_for("#link", "no response since ");
     page.wait_for("#link", "showing the last known state");
     page.wait_for("#verdict", "The node is not responding");
+    page.assert_readable();
 }
 
 #[ignore = "slow; run by `.ci/run book`"]
@@ -452,6 +489,7 @@ fn browser_dashboard_marks_members_as_stale_while_cut_off() {
     }
     page.wait_for("#verdict", "This node may be cut off");
     wait_for_rows("1,2,3", "0");
+    page.assert_readable();
 
     brokers[2].signal("CONT");
     wait_for_rows("", "0,1,2");
@@ -472,10 +510,10 @@ fn browser_dashboard_keeps_token_in_session_storage() {
     let shown = page.run("return [panels.hidden, members.childElementCount]");
     assert_eq!(shown, serde_json::json!([true, 0]));
     assert_eq!(page.focused(), ("textbox".to_owned(), "Token".to_owned()));
-    page.press(&format!("8d6bff1b2c0e4a7f94{ENTER}"));
-    page.wait_for("#unlock-error", "Invalid token.");
-    page.press(&format!("{TOKEN}{ENTER}"));
+    assert_bad_tokens_get_another_try(&page);
+    page.press(&format!(" {TOKEN} {ENTER}"));
     page.wait_for("#attention", "1 of 2 voters responding");
+    assert!(page.has_focus("main"));
     page.wait_for("#certificates", "TLS is disabled");
     let _other = fixture.start(1, &BrokerSecurity::Plain);
     page.wait_for("#timeline", "1 joined");
@@ -490,6 +528,23 @@ fn browser_dashboard_keeps_token_in_session_storage() {
     assert_refusals_are_collapsed(&page, &fixture);
 }
 
+fn assert_bad_tokens_get_another_try(page: &BrowserPage) {
+    for (token, message) in [
+        ("''", "Enter the token"),
+        ("'8d6bff1b2c0e4a7f94'", "Invalid token."),
+        ("'  '", "Enter the token"),
+        ("'“8d6bff1b2c0e4a7f93”'", "It can only contain"),
+        ("'a'.repeat(100_000)", "Could not check the token"),
+    ] {
+        page.run(&format!("document.getElementById('token').value = {token}"));
+        page.press(ENTER);
+        page.wait_for("#unlock-error", message);
+        assert!(page.has_focus("#token"), "{token}");
+        assert_eq!(page.run("return sessionStorage.length"), 0, "{token}");
+    }
+    page.assert_readable();
+}
+
 /// The refusals must be collapsed even though each comes from a different source port.
 fn assert_refusals_are_collapsed(page: &BrowserPage, fixture: &BrokerFixture) {
     for _ in 0..30 {
@@ -500,6 +555,154 @@ fn assert_refusals_are_collapsed(page: &BrowserPage, fixture: &BrokerFixture) {
         page.run("return document.querySelectorAll('#timeline li[data-kind=Refused]').length");
     assert_eq!(lines, 1);
     page.wait_for("#timeline", "1 joined");
+}
+
+#[ignore = "slow; run by `.ci/run book`"]
+#[test]
+fn browser_dashboard_matrix_agrees_with_doctor() {
+    let Some(page) = BrowserPage::open() else {
+        return;
+    };
+    let fixture = BrokerFixture::new(3);
+    let brokers = [0, 1, 2].map(|id| {
+        let mut variables = fixture.variables(id, &BrokerSecurity::Plain, &[0, 1, 2]);
+        // Keep a stopped broker among the live members.
+        variables.extend([
+            (
+                "ZEEBE_BROKER_CLUSTER_MEMBERSHIP_SUSPICIONFLOOR",
+                "5m".to_owned(),
+            ),
+            (
+                "ZEEBE_BROKER_CLUSTER_MEMBERSHIP_FAILURETIMEOUT",
+                "5m".to_owned(),
+            ),
+        ]);
+        fixture.start_with_env(id, &variables)
+    });
+    wait_for_view(&brokers.each_ref(), &alive(0..3));
+    visit(&page, &fixture);
+    page.wait_for("#verdict", "All 3 members are alive");
+    brokers[2].process.stop();
+    let (_, doctor, _) = fixture.run_admin(0, &["doctor", "--format", "json"]);
+    let doctor: Vec<Value> = serde_json::from_str(&doctor).unwrap();
+    let failed = doctor
+        .iter()
+        .filter(|it| it["tested"] == true && it["ok"] == false);
+    let mut failed: Vec<_> = failed
+        .map(|it| format!("{} to {}: {}", it["from"], it["to"], it["code"]).replace('"', ""))
+        .collect();
+    failed.sort();
+    assert!(failed[0].starts_with("0 to 2: "), "{failed:?}");
+
+    page.tab_to("#check-pairs");
+    page.press(ENTER);
+    page.wait_for("#check-result", "2 of 4 pairs failed");
+    assert!(page.has_focus("#check-pairs"));
+    brokers[2].signal("CONT");
+    page.wait_for("#verdict", "All 3 members are alive");
+    let red = cells(&page, "refuses");
+    assert_eq!(red.len(), failed.len(), "{red:?}");
+    for (cell, failure) in red.iter().zip(&failed) {
+        assert!(cell.starts_with(failure), "expected {failure}, got {cell}");
+        page.wait_for("#failed-pairs", cell);
+    }
+    page.wait_for("#failed-pairs", "2 did not run the test: ");
+    page.assert_readable();
+}
+
+#[ignore = "slow; run by `.ci/run book`"]
+#[test]
+fn browser_dashboard_follows_restart_despite_wrong_clock() {
+    let Some(page) = BrowserPage::open() else {
+        return;
+    };
+    let fixture = BrokerFixture::new(1);
+    let start = || fixture.start_cluster(&[BrokerSecurity::Plain]);
+    let broker = start();
+    page.run_on_load(
+        "const now = Date.now, ahead = () => now() + 3 * 86_400_000;
+        Date = class extends Date { constructor(at = ahead()) { super(at) } static now = ahead };
+        const realFetch = fetch;
+        window.polls = 0;
+        fetch = (url, ...rest) => (polls += String(url).endsWith('/topology'), realFetch(url, ...rest))",
+    );
+    visit(&page, &fixture);
+    page.wait_for("#members time", " s");
+    page.wait_for("#timeline", "is ready");
+    let time = page.text("#timeline time");
+    assert!(!time.contains('-'), "today's events need no date: {time}");
+    page.run("document.getElementById('check-pairs').click()");
+    page.wait_for("#check-result", "There are no pairs to test");
+
+    drop(broker);
+    page.wait_for("#link", "(connection failed)");
+    let age = page.text("#members time");
+    page.run("document.getElementById('check-pairs').click(); polls = 0");
+    page.wait_for("#check-result", "The test could not run");
+    wait_until("over ten seconds of polls have failed", TIMEOUT, || {
+        let polls = page.run("return polls");
+        (polls.as_u64() > Some(7))
+            .then_some(())
+            .ok_or_else(|| polls.to_string())
+    });
+    assert_eq!(page.text("#members time"), age);
+    let colours = page.run(
+        "return ['#members i.alive', '.legend i.left'].map((it) => getComputedStyle(document.querySelector(it)).backgroundColor)",
+    );
+    assert_eq!(colours[0], colours[1], "a stale page should show no green");
+
+    let broker = start();
+    page.wait_for("#timeline", "the node restarted");
+    page.wait_for("#link", "as seen by node 0");
+    assert_eq!(page.text("#check-result"), "");
+    wait_until("both starts are listed", TIMEOUT, || {
+        let text = page.text("#timeline");
+        let is_listed = text
+            .split("the node restarted")
+            .all(|it| it.contains("is ready"));
+        is_listed.then_some(()).ok_or(text)
+    });
+    let restarted_at = page
+        .run("return Date.parse(document.querySelector('[data-kind=Restarted] time').dateTime)");
+    assert_eq!(
+        restarted_at,
+        broker[0].get("/members").unwrap()[0]["generation"]
+    );
+}
+
+#[ignore = "slow; run by `.ci/run book`"]
+#[test]
+fn browser_dashboard_keeps_focus_and_counts_as_gateway_comes_and_goes() {
+    let Some(page) = BrowserPage::open() else {
+        return;
+    };
+    let fixture = BrokerFixture::new(2);
+    let _brokers = fixture.start_cluster(&[BrokerSecurity::Plain, BrokerSecurity::Plain]);
+    set_metadata(&fixture, 1, "zone", "east");
+    visit(&page, &fixture);
+    page.wait_for("#metadata", "east");
+    page.tab_to("#metadata summary");
+    set_metadata(&fixture, 0, "zone", "west");
+    page.wait_for("#metadata details:first-of-type", "west");
+
+    let args = format!(
+        "gateway --id web --bind 127.0.0.1:0 --management-port=-1 --join 127.0.0.1:{}",
+        fixture.port(0)
+    );
+    let gateway = ChildProcess::spawn(
+        "web",
+        phalanx(&[]).args(args.split(' ')),
+        fixture.directory(),
+    );
+    page.wait_for("#verdict", "All 3 members are alive");
+    drop(gateway);
+    page.wait_for("#members tr[data-member='web']", "dead");
+    page.wait_for("#verdict", "2 members are alive, and 1 gateway is gone");
+    assert_eq!(page.run("return document.title"), "2 alive – Phalanx");
+
+    assert!(page.has_focus("[data-member='1'] summary"));
+    page.press(ENTER);
+    assert!(page.has_focus("details:not([open]) summary"));
 }
 
 /// Waits until the cells of `kind` match `expected`. A cell may briefly disappear while a slow
