@@ -107,12 +107,16 @@ impl FaultRule {
 
     /// Returns whether the rule blocks all `protocol` traffic from one node to another.
     pub(crate) fn blocks(&self, from: NodeId, to: NodeId, protocol: IpProtocol) -> bool {
-        let is_total_loss = match self.effect {
+        self.is_total_loss() && self.matches(from, to, protocol)
+    }
+
+    /// Returns whether none of the packets that the rule matches get through.
+    pub(crate) fn is_total_loss(&self) -> bool {
+        match self.effect {
             FaultEffect::Cut | FaultEffect::Hold | FaultEffect::Reject => true,
             FaultEffect::Lose(loss) => loss.is_total(),
             _ => false,
-        };
-        is_total_loss && self.matches(from, to, protocol)
+        }
     }
 
     /// Returns whether the rule could affect any traffic between `nodes`. Network-wide rules also

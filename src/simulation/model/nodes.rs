@@ -68,6 +68,10 @@ impl NodeGroups {
         groups.iter().map(|group| NodeSet::from(*group)).collect()
     }
 
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &NodeSet> {
+        self.0.iter()
+    }
+
     fn share_group(&self, one: NodeId, other: NodeId) -> bool {
         self.0
             .iter()

@@ -212,8 +212,11 @@ pub fn fault_impacts(
 /// Keeps a fault that harmlessly repeats hundreds of times from drowning out the others.
 fn merge_unnoticed_repetitions(trackers: Vec<Tracker<'_>>) -> Vec<FaultImpact> {
     let mut merged: Vec<FaultImpact> = Vec::new();
+    let mut latest_by_entry = BTreeMap::new();
     for Tracker { impact, .. } in trackers {
-        let previous = merged.iter_mut().rfind(|other| other.entry == impact.entry);
+        let previous = latest_by_entry
+            .get(&impact.entry)
+            .and_then(|at: &usize| merged.get_mut(*at));
         match previous {
             Some(previous)
                 if previous.ended_unnoticed()
@@ -223,7 +226,10 @@ fn merge_unnoticed_repetitions(trackers: Vec<Tracker<'_>>) -> Vec<FaultImpact> {
             {
                 previous.times += 1;
             }
-            _ => merged.push(impact),
+            _ => {
+                latest_by_entry.insert(impact.entry, merged.len());
+                merged.push(impact);
+            }
         }
     }
     merged
@@ -286,6 +292,12 @@ impl Tracker<'_> {
             Phase::Ended(at) if separates() => Some(Relevance::Separated(at)),
             Phase::Ended(at) => Some(Relevance::Disturbed(at)),
         }
+    }
+
+    /// Returns whether nothing that happens from `now` on can be due to the fault.
+    fn is_over(&self, now: Duration) -> bool {
+        matches!(self.phase, Phase::Ended(at) if now > at + AFTERMATH)
+            && self.unrecovered.is_empty()
     }
 
     fn since_start(&self, now: Duration) -> u64 {
@@ -405,6 +417,9 @@ struct NodeState {
 
 struct Replay<'a> {
     trackers: Vec<Tracker<'a>>,
+    /// The indices of the faults that have begun and aren't over. A long run has thousands of
+    /// others, which a view change must not visit.
+    open: Vec<usize>,
     nodes: Vec<NodeState>,
     /// Whether an observer ever sees a member, indexed as `[observer][member]`. Pairs that never
     /// meet, such as nodes in different clusters, have nothing to recover from.
@@ -438,12 +453,14 @@ impl<'a> Replay<'a> {
         };
         Self {
             trackers: faults.iter().map(tracker).collect(),
+            open: Vec::new(),
             nodes: vec![node; count],
             meets,
         }
     }
 
     fn apply_edge(&mut self, now: Duration, edge: Edge, index: usize) {
+        self.close_trackers(now);
         let fault = self.trackers[index].fault;
         match edge {
             Edge::Start => {
@@ -456,6 +473,7 @@ impl<'a> Replay<'a> {
                 let tracker = &mut self.trackers[index];
                 tracker.phase = Phase::Active;
                 tracker.unaware = unaware;
+                self.open.push(index);
             }
             Edge::End => {
                 self.trackers[index].phase = Phase::Ended(now);
@@ -466,6 +484,15 @@ impl<'a> Replay<'a> {
                 tracker.unrecovered = unrecovered;
             }
         }
+    }
+
+    fn close_trackers(&mut self, now: Duration) {
+        self.open
+            .retain(|index| !self.trackers[*index].is_over(now));
+    }
+
+    fn open_trackers(&self) -> impl Iterator<Item = &Tracker<'a>> {
+        self.open.iter().map(|index| &self.trackers[*index])
     }
 
     fn apply_entry(&mut self, now: Duration, entry: &TranscriptEntry) {
@@ -481,8 +508,9 @@ impl<'a> Replay<'a> {
                 if !state.is_running {
                     state.view.fill(None);
                     state.exited_generation = state.generation;
-                    for tracker in &mut self.trackers {
-                        tracker.forget(now, *node);
+                    self.close_trackers(now);
+                    for index in &self.open {
+                        self.trackers[*index].forget(now, *node);
                     }
                 }
             }
@@ -499,16 +527,18 @@ impl<'a> Replay<'a> {
         let state = change.to.state;
         let was_live = change.from.is_some_and(MemberState::is_live);
         if was_live && matches!(state, MemberState::Suspect | MemberState::Dead) {
-            let trackers = self.trackers.iter();
+            let trackers = self.open_trackers();
             let best = trackers.filter_map(|it| it.relevance(now, pair)).max();
-            for tracker in &mut self.trackers {
+            for index in &self.open {
+                let tracker = &mut self.trackers[*index];
                 if best.is_some() && tracker.relevance(now, pair) == best {
                     tracker.blame(now, pair, state);
                 }
             }
         }
         let is_alive = self.sees_alive(observer, subject);
-        for tracker in &mut self.trackers {
+        for index in &self.open {
+            let tracker = &mut self.trackers[*index];
             if is_alive {
                 tracker.mark_recovered(now, pair);
             } else if !state.is_live() {
@@ -559,7 +589,7 @@ impl<'a> Replay<'a> {
     }
 
     fn is_separated(&self, one: NodeId, other: NodeId) -> bool {
-        let mut trackers = self.trackers.iter();
+        let mut trackers = self.open_trackers();
         trackers.any(|it| it.phase == Phase::Active && it.fault.separates(one, other))
     }
 }
@@ -631,6 +661,14 @@ mod tests {
     fn exit_of_isolated_node_is_not_a_detection() {
         let [cut, _] = impacts("{at: 10s, isolate: n5, for: 30s}, {at: 25s, crash: n5}");
         assert!(cut.known_to_all_after_ms.unwrap() < 15_000, "{cut:?}");
+    }
+
+    #[test]
+    fn fault_that_is_over_ignores_later_exits() {
+        let isolate = "{at: 10s, isolate: n5, for: 18s}";
+        let [alone] = impacts(isolate);
+        let [followed, _] = impacts(&format!("{isolate}, {{at: 2m, crash: n5}}"));
+        assert_eq!(followed, alone);
     }
 
     #[test]

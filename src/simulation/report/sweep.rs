@@ -10,16 +10,15 @@ use crate::scenario::{FaultSpec, Scenario};
 /// An entry's repetitions are pooled. Chaos is left out, since its faults aren't comparable.
 #[must_use]
 pub fn summarize_impacts(scenario: &Scenario, impacts: &[FaultImpact]) -> Vec<String> {
+    let mut by_entry = vec![Vec::new(); scenario.timeline.len()];
+    for impact in impacts {
+        by_entry[impact.entry].extend(iter::repeat_n(impact, impact.times));
+    }
     let mut lines = Vec::new();
-    for (index, entry) in scenario.timeline.iter().enumerate() {
+    for (entry, occurrences) in scenario.timeline.iter().zip(by_entry) {
         if matches!(entry.what, FaultSpec::Chaos(_)) {
             continue;
         }
-        let occurrences: Vec<_> = impacts
-            .iter()
-            .filter(|impact| impact.entry == index)
-            .flat_map(|impact| iter::repeat_n(impact, impact.times))
-            .collect();
         let mut headings = occurrences
             .iter()
             .map(|it| format!("at {}  {}", format_start(it.at_ms), it.cause()));

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use super::spec::expectations::ExpectationId;
 use super::spec::selector::node_number;
+use super::symptom::Symptom;
 use crate::{Invariant, NodeId};
 
 /// A violated invariant or an unmet expectation.
@@ -20,6 +21,8 @@ pub struct ScenarioFailure {
     pub message: String,
     /// The seed that reproduces the failure.
     pub seed: u64,
+    /// How an expectation failed. Other rules have no symptom.
+    pub(crate) symptom: Option<Symptom>,
 }
 
 impl fmt::Display for ScenarioFailure {

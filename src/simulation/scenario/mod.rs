@@ -16,10 +16,10 @@
 //! | `spec::describe` | human-readable descriptions of expectations |
 //! | `spec::validate`, `spec::settings` | whole-file validation and per-node settings |
 //! | `load` | reading a file, filling in its defaults and pairing it with a seed |
-//! | `execution::plan`, `execution::expand`, `execution::action`, `execution::planned_fault` | resolving the timeline for a given seed |
-//! | `execution::run`, `execution::evaluate`, `execution::false_deaths` | running a plan and checking expectations |
+//! | `execution::plan`, `execution::expand`, `execution::action`, `execution::planned_fault`, `execution::losses` | resolving the timeline for a given seed |
+//! | `execution::run`, `execution::evaluate`, `execution::agenda`, `execution::false_deaths` | running a plan and checking expectations |
 //! | `execution::sim_runner` | driving the simulated network |
-//! | `failure` | why a run failed |
+//! | `failure`, `symptom` | why a run failed |
 //! | `execution::shrink` | finding a smaller scenario that fails the same way |
 
 #[cfg(test)]
@@ -35,7 +35,10 @@ mod load;
 mod mutation_tests;
 #[cfg(test)]
 mod reference_tests;
+#[cfg(test)]
+mod shrink_tests;
 mod spec;
+mod symptom;
 #[cfg(test)]
 mod tests;
 

@@ -649,6 +649,7 @@ fn shrink_minimizes_invariant_violation() {
             node: None,
             message: "planted".to_owned(),
             seed: case.seed,
+            symptom: None,
         }),
         trace_hash: 0,
     };

@@ -134,6 +134,7 @@ impl FailedRun {
             node: self.failure.node,
             message: self.failure.message.clone(),
             seed,
+            symptom: None,
         };
         let plan = self.chaos_plan.as_ref();
         let meta = HtmlReportMeta {

@@ -2,9 +2,11 @@
 //! shrunk.
 
 pub(super) mod action;
+mod agenda;
 pub(super) mod evaluate;
 mod expand;
 mod false_deaths;
+mod losses;
 pub(super) mod plan;
 pub(super) mod planned_fault;
 pub(super) mod run;

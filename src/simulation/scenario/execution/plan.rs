@@ -4,10 +4,12 @@
 //! timeline.
 
 use std::collections::BTreeMap;
+use std::slice;
 use std::time::Duration;
 
 use super::action::FaultAction;
 use super::expand::{expand_fault, start_each, undo_action};
+use super::losses::most_members_lost;
 use super::planned_fault::PlannedFault;
 use crate::model::nodes::list_names;
 use crate::model::rng::SimRng;
@@ -33,6 +35,7 @@ pub struct RunPlan {
     pub(crate) fault_spans: Vec<FaultSpan>,
     pub(crate) planned_faults: Vec<PlannedFault>,
     ids: BTreeMap<String, usize>,
+    rule_durations: BTreeMap<usize, Duration>,
 }
 
 /// A single step in a plan.
@@ -83,21 +86,38 @@ impl RunPlan {
             fault_spans: Vec::new(),
             planned_faults: Vec::new(),
             ids: BTreeMap::new(),
+            rule_durations: BTreeMap::new(),
         };
         for (number, entry) in scenario.timeline.iter().enumerate() {
             let mut rng = SimRng::new(seed, &format!("entry {number} of the timeline"));
             plan.add(number, entry, node_table, scenario.duration.0, &mut rng);
         }
         plan.steps.sort_by_key(|step| step.at);
-        for fault in &mut plan.planned_faults {
-            fault.end_at_restart(&plan.steps);
-            for span in plan.fault_spans.iter_mut().filter(|span| span.to.is_none()) {
-                if span.from == fault.from && span.text == fault.text {
-                    span.to = fault.to;
-                }
+        plan.end_faults_at_restarts(node_table);
+        plan
+    }
+
+    /// Ends each open-ended crash once later steps have started all of its nodes again.
+    fn end_faults_at_restarts(&mut self, node_table: &NodeTable) {
+        let mut starts = vec![Vec::new(); node_table.len() as usize];
+        for step in &self.steps {
+            let started = match &step.action {
+                FaultAction::Start(nodes) => &nodes[..],
+                FaultAction::Readdress(node, _) => slice::from_ref(node),
+                _ => &[],
+            };
+            for node in started {
+                starts[node.index()].push(step.at);
             }
         }
-        plan
+        let mut ends = BTreeMap::new();
+        for fault in self.planned_faults.iter_mut().filter(|it| it.to.is_none()) {
+            fault.end_at_restart(&starts);
+            ends.extend(fault.to.map(|to| ((fault.from, fault.text.as_str()), to)));
+        }
+        for span in self.fault_spans.iter_mut().filter(|span| span.to.is_none()) {
+            span.to = ends.get(&(span.from, span.text.as_str())).copied();
+        }
     }
 
     /// Picks a duration long enough to recover from the last fault and check every expectation.
@@ -154,17 +174,8 @@ impl RunPlan {
     /// Returns how many permanently unreachable members each node on the smallest side must detect.
     fn losses_per_survivor(&self, node_table: &NodeTable) -> u32 {
         let faults = self.planned_faults.iter();
-        let endless: Vec<_> = faults.filter(|fault| fault.to.is_none()).collect();
-        if endless.is_empty() {
-            return 0;
-        }
-        let nodes = || NodeId::first(node_table.len());
-        let is_lost =
-            |node, peer| node != peer && endless.iter().any(|it| it.separates(node, peer));
-        let lost = nodes()
-            .filter(|node| !endless.iter().any(|fault| fault.stops(*node)))
-            .map(|node| nodes().map(|peer| u32::from(is_lost(node, peer))).sum())
-            .fold(0, u32::max);
+        let endless = faults.filter(|fault| fault.to.is_none());
+        let lost = most_members_lost(endless, node_table.len());
         lost / (node_table.len() - lost)
     }
 
@@ -197,12 +208,7 @@ impl RunPlan {
 
     /// Returns how long a rule stays active, or `None` if it is never removed.
     pub(crate) fn rule_duration(&self, number: usize) -> Option<Duration> {
-        let mut steps = self.steps.iter();
-        let added =
-            steps.find(|it| matches!(it.action, FaultAction::AddRule(n, _) if n == number))?;
-        let removed =
-            steps.find(|it| matches!(it.action, FaultAction::RemoveRule(n) if n == number))?;
-        Some(removed.at - added.at)
+        self.rule_durations.get(&number).copied()
     }
 
     /// Adds the steps for a single occurrence of a fault.
@@ -239,6 +245,11 @@ impl RunPlan {
         };
         let undo = |(_, action): &(Duration, FaultAction)| Some((lasts?, undo_action(action)?));
         let undo_actions: Vec<_> = actions.iter().filter_map(undo).collect();
+        for (lasts, action) in &undo_actions {
+            if let FaultAction::RemoveRule(rule) = action {
+                self.rule_durations.insert(*rule, *lasts);
+            }
+        }
         let to = ends_after.map(|ends_after| at + ends_after);
         let fault_span = fault_span(number, &part.what, &nodes, at, to);
         self.planned_faults

@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use super::action::FaultAction;
 use super::expand::DelayedActions;
-use super::plan::{FaultSpan, PlanStep};
+use super::plan::FaultSpan;
 use crate::scenario::spec::fault::FaultSpec;
 use crate::scenario::spec::selector::node_number;
-use crate::{FaultRule, NodeId, NodeSet};
+use crate::{FaultRule, LinkSet, NodeId, NodeSet};
 
 /// One occurrence of a fault, with its nodes and times resolved for a seed.
 #[derive(Clone, Debug)]
@@ -75,21 +75,40 @@ impl PlannedFault {
     }
 
     /// Ends an open-ended crash once later steps have started all of its nodes again.
-    pub(super) fn end_at_restart(&mut self, steps: &[PlanStep]) {
-        let (None, Scope::Stopped(nodes)) = (self.to, &self.scope) else {
+    ///
+    /// `starts` lists each node's start times in ascending order.
+    pub(super) fn end_at_restart(&mut self, starts: &[Vec<Duration>]) {
+        let Scope::Stopped(nodes) = &self.scope else {
             return;
         };
         let restart = |node: NodeId| {
-            let mut later = steps.iter().filter(|step| step.at > self.from);
-            let step = later.find(|step| match &step.action {
-                FaultAction::Start(nodes) => nodes.contains(&node),
-                FaultAction::Readdress(moved, _) => *moved == node,
-                _ => false,
-            });
-            step.map(|step| step.at)
+            let times = &starts[node.index()];
+            times
+                .get(times.partition_point(|at| *at <= self.from))
+                .copied()
         };
         let restarts: Option<Vec<_>> = nodes.iter().map(restart).collect();
         self.to = restarts.and_then(|times| times.into_iter().max());
+    }
+
+    /// Returns the nodes whose processes the fault stops or pauses.
+    pub(super) fn stopped_nodes(&self) -> Option<&NodeSet> {
+        match &self.scope {
+            Scope::Stopped(nodes) => Some(nodes),
+            Scope::Links(_) | Scope::Disturbed(_) => None,
+        }
+    }
+
+    /// Returns the links on which the fault blocks all traffic.
+    pub(super) fn blocked_links(&self) -> impl Iterator<Item = &LinkSet> {
+        let rules = match &self.scope {
+            Scope::Links(rules) => &rules[..],
+            Scope::Stopped(_) | Scope::Disturbed(_) => &[],
+        };
+        let blocking = rules
+            .iter()
+            .filter(|rule| rule.protocol.is_none() && rule.is_total_loss());
+        blocking.map(|rule| &rule.links)
     }
 
     /// Returns whether the fault stops or pauses this node's process.
@@ -106,6 +125,11 @@ impl PlannedFault {
             Scope::Stopped(_) => self.affects(one, other),
             Scope::Disturbed(_) => false,
         }
+    }
+
+    /// Returns whether the fault is of a kind that [silences](Self::silences) nodes.
+    pub(super) const fn can_silence(&self) -> bool {
+        self.stalls || matches!(self.scope, Scope::Links(_))
     }
 
     /// Returns whether the fault can make two running nodes look dead to each other, however good

@@ -2,11 +2,13 @@
 //!
 //! This uses delta debugging (Zeller and Hildebrandt, IEEE TSE 28(2), 2002). It first drops every
 //! expectation except the one that failed, then tries removing timeline entries, nodes and link
-//! settings. A change is kept if the same seed still produces the same failure.
+//! settings. A change is kept if the same seed still fails the same rule with the same [`Symptom`].
 
+use std::collections::BTreeSet;
 use std::ops::Range;
 use std::time::Duration;
 
+use super::evaluate::expected_nodes;
 use crate::model::rng::SimRng;
 use crate::scenario::spec::expectations::{ExpectationId, Expectations};
 use crate::scenario::spec::fault::FaultSpec;
@@ -14,6 +16,7 @@ use crate::scenario::spec::scenario::NetworkSpec;
 use crate::scenario::spec::selector::NodeSelector;
 use crate::scenario::spec::timeline::TimeRef;
 use crate::scenario::spec::units::DurationSpec;
+use crate::scenario::symptom::Symptom;
 use crate::scenario::{
     FailedRule, LoadedScenario, RunOutcome, Scenario, ScenarioCase, ScenarioFailure,
 };
@@ -42,7 +45,12 @@ pub fn shrink(
     failure: &ScenarioFailure,
     run: &mut dyn FnMut(&ScenarioCase) -> Option<RunOutcome>,
 ) -> Option<ShrinkResult> {
-    let ScenarioFailure { rule, seed, .. } = failure;
+    let ScenarioFailure {
+        rule,
+        seed,
+        symptom,
+        ..
+    } = failure;
     if rule.is_scenario_mistake() {
         return None;
     }
@@ -53,6 +61,7 @@ pub fn shrink(
     let mut search = ScenarioShrinker {
         seed: *seed,
         rule: keep_failed_expectation(&mut start.expect, rule),
+        symptom: symptom.clone(),
         run,
         runs: 0,
         is_cancelled: false,
@@ -61,14 +70,23 @@ pub fn shrink(
     if !search.try_candidate(start) {
         return None;
     }
-    let entries = |loaded: &LoadedScenario| loaded.scenario.timeline.len();
-    search.drop_parts(entries, Scenario::drop_entries);
-    search.drop_parts(
-        |loaded| loaded.node_table.len() as usize,
-        Scenario::drop_nodes,
-    );
-    search.drop_parts(entries, Scenario::drop_entries);
-    search.try_change(|scenario, _| scenario.network = NetworkSpec::default());
+    if symptom.as_ref().is_some_and(Symptom::is_normal_state) {
+        search.try_change(|scenario, failure| {
+            let has_begun = |at: DurationSpec| at.0 <= failure.at;
+            scenario
+                .timeline
+                .retain(|entry| entry.when.at.is_some_and(has_begun));
+        });
+    } else {
+        let entries = |loaded: &LoadedScenario| loaded.scenario.timeline.len();
+        search.drop_parts(entries, Scenario::drop_entries);
+        search.drop_parts(
+            |loaded| loaded.node_table.len() as usize,
+            Scenario::drop_nodes,
+        );
+        search.drop_parts(entries, Scenario::drop_entries);
+        search.try_change(|scenario, _| scenario.network = NetworkSpec::default());
+    }
     search.try_change(|scenario, failure| {
         let end = failure.at + Duration::from_millis(1);
         scenario.duration = DurationSpec(scenario.duration.0.min(end));
@@ -94,7 +112,7 @@ fn resolve_randomness(case: &ScenarioCase) -> Scenario {
     } = case;
     let mut scenario = case.scenario.clone();
     let entries = std::mem::take(&mut scenario.timeline);
-    let mut ids = Vec::new();
+    let mut ids = BTreeSet::new();
     for parts in plan.faults.chunk_by(|(one, _), (other, _)| one == other) {
         let start = scenario.timeline.len();
         scenario
@@ -112,10 +130,11 @@ fn resolve_randomness(case: &ScenarioCase) -> Scenario {
         if moment
             .edge
             .as_ref()
-            .is_some_and(|(id, _)| !ids.contains(&id))
+            .is_some_and(|(id, _)| !ids.contains(id))
         {
             let edge = None;
-            let offset = plan.time_of(moment);
+            // An entry that never ends has no end time that could be written.
+            let offset = plan.time_of(moment).min(case.scenario.duration.0);
             *moment = TimeRef { edge, offset };
         }
     }
@@ -125,8 +144,10 @@ fn resolve_randomness(case: &ScenarioCase) -> Scenario {
             set.resolve(node_table, &mut rng);
         }
     };
-    let expected = scenario.expect.selectors_mut().into_iter();
-    freeze(expected.map(|(_, set)| set).collect(), "expectations");
+    let expected = expected_nodes(case);
+    for (_, set) in scenario.expect.selectors_mut() {
+        set.fix_to(&expected[set]);
+    }
     let ends = scenario
         .network
         .links
@@ -174,6 +195,7 @@ fn keep_failed_expectation(expect: &mut Expectations, rule: &FailedRule) -> Fail
 struct ScenarioShrinker<'r> {
     seed: u64,
     rule: FailedRule,
+    symptom: Option<Symptom>,
     run: &'r mut dyn FnMut(&ScenarioCase) -> Option<RunOutcome>,
     runs: usize,
     is_cancelled: bool,
@@ -197,7 +219,7 @@ impl ScenarioShrinker<'_> {
         };
         self.runs += 1;
         match outcome.failure {
-            Some(failure) if failure.rule == self.rule => {
+            Some(failure) if failure.rule == self.rule && failure.symptom == self.symptom => {
                 self.best = Some((loaded, failure));
                 true
             }

@@ -70,7 +70,8 @@ pub(crate) struct CaRegistry {
     seed: u64,
     start: Timestamp,
     by_name: BTreeMap<String, CertificateAuthority>,
-    issued: Vec<(NodeId, String, CertValidity, NodeCertificate)>,
+    /// Certificates by owner, CA and validity.
+    issued: BTreeMap<(NodeId, String, Timestamp, Timestamp), NodeCertificate>,
     /// Each node's TLS settings and most recent certificate.
     current: BTreeMap<NodeId, (TlsConfig, CertificateSpec)>,
 }
@@ -87,7 +88,7 @@ impl CaRegistry {
             seed,
             start,
             by_name: BTreeMap::new(),
-            issued: Vec::new(),
+            issued: BTreeMap::new(),
             current: BTreeMap::new(),
         }
     }
@@ -146,16 +147,18 @@ impl CaRegistry {
         authority: &str,
         validity: CertValidity,
     ) -> NodeCertificate {
-        let issued = self.issued.iter().find(|(owner, issuer, valid, _)| {
-            (*owner, issuer.as_str(), *valid) == (node, authority, validity)
-        });
-        if let Some((.., certificate)) = issued {
+        let key = (
+            node,
+            authority.to_owned(),
+            validity.not_before,
+            validity.not_after,
+        );
+        if let Some(certificate) = self.issued.get(&key) {
             return certificate.clone();
         }
         let name = format!("n{}", node_number(node));
         let certificate = self.authority(authority).issue(&name, validity, &[&name]);
-        let entry = (node, authority.to_owned(), validity, certificate.clone());
-        self.issued.push(entry);
+        self.issued.insert(key, certificate.clone());
         certificate
     }
 

@@ -3,6 +3,8 @@
 //! Faults are generated as ordinary timeline entries, so any of them could also have been written
 //! by hand.
 
+use std::cmp::Reverse;
+use std::collections::BinaryHeap;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
@@ -145,21 +147,37 @@ impl ChaosSpec {
         let until = self.until.0;
         let gap_max = self.mean_gap.0 * 2;
         let mut entries: Vec<TimelineEntry> = Vec::new();
+        // A fault is active while its end is still to come but its start isn't.
+        let (mut starts, mut ends) = (FutureTimes::default(), FutureTimes::default());
         let mut at = start + rng.up_to(gap_max);
         let (shortest, longest) = (*mix.durations.start(), *mix.durations.end());
         while at + shortest < until {
             let lasts = shortest + rng.up_to((until - at).min(longest) - shortest);
             let kind = mix.kinds[rng.below(mix.kinds.len())];
             let drawn = random_entries(kind, at, lasts, nodes, rng);
-            let is_active = |entry: &&TimelineEntry| {
-                (entry.when.at.unwrap_or_default().0..entry.end()).contains(&at)
-            };
-            if entries.iter().filter(is_active).count() < self.max_at_once as usize {
-                entries.extend(drawn);
+            starts.remove_until(at);
+            ends.remove_until(at);
+            if ends.0.len() - starts.0.len() < self.max_at_once as usize {
+                for entry in drawn {
+                    starts.0.push(Reverse(entry.when.at.unwrap_or_default().0));
+                    ends.0.push(Reverse(entry.end()));
+                    entries.push(entry);
+                }
             }
             at += rng.up_to(gap_max);
         }
         entries
+    }
+}
+
+#[derive(Default)]
+struct FutureTimes(BinaryHeap<Reverse<Duration>>);
+
+impl FutureTimes {
+    fn remove_until(&mut self, now: Duration) {
+        while self.0.peek().is_some_and(|Reverse(at)| *at <= now) {
+            self.0.pop();
+        }
     }
 }
 

@@ -18,7 +18,7 @@ use phalanx_gossip::member::Role;
 /// A set of nodes: `n3`, `n2..n5`, `all`, `group:NAME`, `zone:NAME` or a list of sets. `random:2`,
 /// `random:25%`, `minority` and `majority` are drawn from the seed, `rest` selects the remaining
 /// nodes in a partition, and the prefix `not:` inverts a set.
-#[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Deserialize, Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(try_from = "SelectorText", into = "SelectorText")]
 pub struct NodeSelector(#[cfg_attr(test, schemars(with = "SelectorText"))] Vec<SelectorTerm>);
@@ -36,7 +36,7 @@ enum SelectorText {
 }
 
 /// A single term in a [`NodeSelector`].
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum SelectorTerm {
     /// `all`
     All,
@@ -160,10 +160,15 @@ impl NodeSelector {
     /// it is `all`.
     pub(crate) fn resolve(&mut self, node_table: &NodeTable, rng: &mut SimRng) -> Vec<NodeId> {
         let nodes = node_table.select(self, rng);
-        if self.0 != [SelectorTerm::All] {
-            *self = Self::from_nodes(&nodes);
-        }
+        self.fix_to(&nodes);
         nodes
+    }
+
+    /// Replaces the selector with the nodes it has selected, unless it is `all`.
+    pub(crate) fn fix_to(&mut self, nodes: &[NodeId]) {
+        if self.0 != [SelectorTerm::All] {
+            *self = Self::from_nodes(nodes);
+        }
     }
 
     /// Renumbers nodes, dropping those for which `moved` returns `None`. Returns `false` if the

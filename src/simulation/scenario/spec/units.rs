@@ -34,7 +34,7 @@ impl From<DurationSpec> for String {
 }
 
 /// `0%` to `100%`, with up to four decimal places.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, Serialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Deserialize, Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(try_from = "String", into = "String")]
 pub struct Percentage(#[cfg_attr(test, schemars(with = "String"))] pub Probability);

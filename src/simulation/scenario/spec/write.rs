@@ -21,6 +21,9 @@ impl Scenario {
             }
         }
         prune(&mut written);
+        if let Json::Object(entries) = &mut written {
+            entries.retain(|_, value| *value != json!([]) && *value != json!({}));
+        }
         serde_saphyr::to_string(&written).expect("JSON is a subset of YAML")
     }
 }
@@ -54,23 +57,15 @@ fn flow_style(value: &Json) -> String {
     }
 }
 
-/// Removes keys with empty values.
+/// Removes unset keys. In settings, a key without a value can override another layer, so it stays.
 fn prune(value: &mut Json) {
     match value {
         Json::Object(entries) => {
-            entries.values_mut().for_each(prune);
-            entries.retain(|_, value| !is_empty(value));
+            entries.retain(|_, value| !value.is_null());
+            let parts = entries.iter_mut().filter(|(key, _)| *key != "config");
+            parts.for_each(|(_, value)| prune(value));
         }
         Json::Array(items) => items.iter_mut().for_each(prune),
         _ => {}
-    }
-}
-
-fn is_empty(value: &Json) -> bool {
-    match value {
-        Json::Null => true,
-        Json::Array(items) => items.is_empty(),
-        Json::Object(entries) => entries.is_empty(),
-        _ => false,
     }
 }
