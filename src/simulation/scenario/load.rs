@@ -9,7 +9,7 @@ use serde::Serialize;
 use super::execution::plan::{FaultSpan, RunPlan, SETTLE_TIME_MAX};
 use super::spec::error::{ScenarioError, invalid};
 use super::spec::expectations::Expectations;
-use super::spec::fault::FaultSpec;
+use super::spec::limits::check_run_length;
 use super::spec::read::{TIMELINE_NAME, parse_scenario};
 use super::spec::scenario::{NetworkSpec, NodesSpec, Scenario, ScenarioCost};
 use super::spec::selector::NodeTable;
@@ -156,17 +156,10 @@ impl LoadedScenario {
         }
         let node_table =
             validate::check(&scenario, text, file).map_err(|error| invalid(file, error))?;
-        let restarts = scenario
-            .timeline
-            .iter()
-            .filter_map(|entry| match &entry.what {
-                FaultSpec::Restart(restart) => restart.config.as_ref(),
-                _ => None,
-            });
         let mut recovery_time = Duration::ZERO;
         let mut failed_probe_time = Duration::ZERO;
         let mut uses_tls = Vec::new();
-        for overrides in restarts.map(Some).chain([None]) {
+        for overrides in scenario.restart_configs().map(Some).chain([None]) {
             for (_, member) in node_table.groups() {
                 let settings = member.settings(overrides, file)?;
                 if let Some(message) = node_table.find_unknown_voter(&settings) {
@@ -187,6 +180,11 @@ impl LoadedScenario {
                 recovery_time,
                 failed_probe_time,
             ));
+        }
+        check_run_length(scenario.duration.0)
+            .map_err(|message| invalid(file, (validate::line_of(text, "duration"), message)))?;
+        if uses_tls.contains(&true) {
+            validate::check_certificates(&scenario, text).map_err(|error| invalid(file, error))?;
         }
         let tls = match (uses_tls.contains(&true), uses_tls.contains(&false)) {
             (true, true) => TlsUsage::Mixed,

@@ -9,12 +9,12 @@
 //!
 //! | module | owns |
 //! |---|---|
-//! | `spec::units`, `spec::selector`, `spec::timed` | syntax for values with units, node sets and timed entries |
+//! | `spec::units`, `spec::selector`, `spec::timed`, `spec::lenient` | syntax for values with units, node sets and timed entries |
 //! | `spec::scenario`, `spec::link`, `spec::certificate`, `spec::fault`, `spec::chaos`, `spec::timeline`, `spec::expectations` | the file's keys |
 //! | `spec::read`, `spec::write` | YAML input and output |
 //! | `spec::error`, `spec::explain`, `spec::shape` | load errors and their wording |
 //! | `spec::describe` | human-readable descriptions of expectations |
-//! | `spec::validate`, `spec::settings` | whole-file validation and per-node settings |
+//! | `spec::validate`, `spec::limits`, `spec::settings` | whole-file validation and per-node settings |
 //! | `load` | reading a file, filling in its defaults and pairing it with a seed |
 //! | `execution::plan`, `execution::expand`, `execution::action`, `execution::planned_fault`, `execution::losses` | resolving the timeline for a given seed |
 //! | `execution::run`, `execution::evaluate`, `execution::agenda`, `execution::false_deaths` | running a plan and checking expectations |
@@ -30,6 +30,8 @@ mod execution;
 #[cfg(test)]
 mod expectation_tests;
 mod failure;
+#[cfg(test)]
+mod input_tests;
 mod load;
 #[cfg(test)]
 mod mutation_tests;

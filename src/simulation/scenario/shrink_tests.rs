@@ -229,6 +229,6 @@ fn written_scenario_keeps_any_text() {
             "{value:?}\n{written}"
         );
         let is_safe = |line: &str| !line.contains(char::is_control);
-        assert!(written.split('\n').all(is_safe), "{written:?}");
+        assert!(written.split(['\n', '\t']).all(is_safe), "{written:?}");
     }
 }

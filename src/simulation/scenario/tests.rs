@@ -358,12 +358,12 @@ const ERRORS: &[(&str, &str, &str)] = &[
     (
         "partition: [n1..n2, rest], for: 20s",
         "every: 1ns, crash: n1",
-        "8: this entry expands to more than 100000 faults",
+        "8: the timeline expands to more than 200000 faults",
     ),
     (
         "partition: [n1..n2, rest], for: 20s",
         "chaos: {mean_gap: 0s, until: 40s}",
-        "8: this entry expands to more than 100000 faults",
+        "8: the timeline expands to more than 200000 faults",
     ),
     (
         "n1..n2, rest",

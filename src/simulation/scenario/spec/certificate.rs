@@ -13,6 +13,8 @@ use phalanx_common::Timestamp;
 use phalanx_trust::{TlsConfig, TlsContext, TlsPem};
 
 const DAY: Duration = Duration::from_secs(86_400);
+/// 9999-12-31T23:59:59Z, the last date that a certificate can hold.
+const LATEST_DATE: Timestamp = Timestamp::from_secs(253_402_300_799);
 
 /// A node's certificate and trusted CAs. Times are relative to the start of the run.
 #[derive(Clone, Debug, Deserialize, Serialize)]
@@ -26,10 +28,13 @@ pub struct CertificateSpec {
     /// When the certificate expires.
     pub valid: DurationSpec,
     /// Share one certificate and key among nodes with the same CA and validity.
+    #[serde(deserialize_with = "super::lenient::boolean")]
     pub shared: bool,
     /// Additional trusted CAs.
+    #[serde(deserialize_with = "super::lenient::or_empty")]
     pub trusts: Vec<String>,
     /// Keep the members that depend on a removed CA. `false` acts like `--no-overlap`.
+    #[serde(deserialize_with = "super::lenient::boolean")]
     pub overlap: bool,
 }
 
@@ -58,7 +63,7 @@ pub struct CertificateChange {
     #[serde(default)]
     pub certificate: CertificateSpec,
     /// Reload immediately instead of at the next start.
-    #[serde(default)]
+    #[serde(default, deserialize_with = "super::lenient::boolean")]
     pub in_place: bool,
     /// Delay between nodes.
     #[serde(default)]
@@ -113,12 +118,11 @@ impl CaRegistry {
         last.clone_from(spec);
         let settings = settings.clone();
         let start = self.start;
-        let not_before = spec
-            .from
-            .map_or_else(|| start - DAY * 30, |from| start + from.0);
+        let date = |after: DurationSpec| (start + after.0).min(LATEST_DATE);
+        let not_before = spec.from.map_or_else(|| start - DAY * 30, date);
         let validity = CertValidity {
             not_before,
-            not_after: start + spec.valid.0,
+            not_after: date(spec.valid),
         };
         let owner = if spec.shared { NodeId(0) } else { node };
         let certificate = self.certificate(owner, &spec.authority, validity);

@@ -3,6 +3,7 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
+use phalanx_common::escape_line;
 use phalanx_config::ConfigError;
 
 /// A line number and an error message.
@@ -13,7 +14,7 @@ pub(crate) type ScenarioLineError = (u64, String);
 #[non_exhaustive]
 pub enum ScenarioError {
     /// The file could not be read.
-    #[error("cannot read scenario {}", file.display())]
+    #[error("cannot read scenario {}", escape_line(&file.to_string_lossy()))]
     Read {
         /// The path to the scenario file.
         file: PathBuf,
@@ -25,7 +26,7 @@ pub enum ScenarioError {
     #[error(transparent)]
     Settings(#[from] ConfigError),
     /// Some other part of the file is invalid.
-    #[error("{}:{line}: {message}", file.display())]
+    #[error("{}:{line}: {}", escape_line(&file.to_string_lossy()), escape_line(message))]
     Invalid {
         /// The path to the scenario file.
         file: PathBuf,

@@ -37,6 +37,10 @@ pub(super) fn explain(error: &YamlError, text: &str, root: &str) -> ScenarioLine
             .location()
             .and_then(|at| shape::expected_mapping(text, root, at))
             .unwrap_or_else(|| "expected a mapping".to_owned()),
+        YamlError::Unexpected {
+            expected: "sequence start",
+            ..
+        } => "expected a list, as in [a, b]".to_owned(),
         error => {
             let text = error.render_with_formatter(&UserMessageFormatter);
             let end = text.rfind(" at line ").unwrap_or(text.len());
@@ -64,7 +68,14 @@ pub(super) fn suggest(word: &str, choices: &[&str]) -> String {
 }
 
 fn close_match<'a>(word: &str, choices: &[&'a str]) -> Option<&'a str> {
+    // Comparing two names takes quadratic time, and nobody types one this long.
+    let is_short = |name: &&str| name.len() <= 64;
+    let word = Some(word).filter(is_short)?;
     let distance = |choice: &&str| strsim::osa_distance(word, choice);
-    let nearest = choices.iter().copied().min_by_key(distance);
+    let nearest = choices
+        .iter()
+        .copied()
+        .filter(is_short)
+        .min_by_key(distance);
     nearest.filter(|near| distance(near) <= 1 + near.len() / 4)
 }

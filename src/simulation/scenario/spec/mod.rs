@@ -7,6 +7,8 @@ pub(super) mod error;
 pub(super) mod expectations;
 mod explain;
 pub(super) mod fault;
+mod lenient;
+pub(super) mod limits;
 pub(super) mod link;
 pub(super) mod read;
 pub(super) mod scenario;

@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::certificate::CertificateSpec;
 use super::expectations::Expectations;
+use super::fault::FaultSpec;
 use super::link::LinkSpec;
 use super::selector::NodeSelector;
 use super::settings::ConfigOverrides;
@@ -38,13 +39,16 @@ pub struct Scenario {
     /// The nodes to simulate.
     pub nodes: NodesSpec,
     /// Initial link properties.
-    #[serde(default)]
+    #[serde(default, deserialize_with = "super::lenient::or_empty")]
     pub network: NetworkSpec,
     /// The faults to inject.
-    #[serde(default)]
+    #[serde(default, deserialize_with = "super::lenient::or_empty")]
     pub timeline: Vec<TimelineEntry>,
     /// Conditions to check (default: `views: components` at the end of the run).
-    #[serde(default = "Expectations::right_views_in_the_end")]
+    #[serde(
+        default = "Expectations::right_views_in_the_end",
+        deserialize_with = "super::lenient::or_empty"
+    )]
     pub expect: Expectations,
 }
 
@@ -53,6 +57,14 @@ impl Scenario {
     ///
     /// It is longer than any real run, but still falls before the end time of a never-ending entry.
     pub(crate) const UNLIMITED: DurationSpec = DurationSpec(Duration::from_secs(u32::MAX as u64));
+
+    /// Returns the settings that the timeline's restarts override.
+    pub(crate) fn restart_configs(&self) -> impl Iterator<Item = &ConfigOverrides> {
+        self.timeline.iter().filter_map(|entry| match &entry.what {
+            FaultSpec::Restart(restart) => restart.config.as_ref(),
+            _ => None,
+        })
+    }
 }
 
 const fn default_version() -> u32 {
@@ -79,10 +91,12 @@ pub struct NodesSpec {
     /// Number of identical nodes.
     pub count: Option<u32>,
     /// Groups with their own settings.
+    #[serde(deserialize_with = "super::lenient::or_empty")]
     pub groups: Vec<GroupSpec>,
     /// Contact points (default: `n1`).
     pub contacts: Option<NodeSelector>,
     /// Enables TLS.
+    #[serde(deserialize_with = "super::lenient::boolean")]
     pub tls: bool,
     /// Certificates used with TLS.
     pub certificate: CertificateSpec,
@@ -111,6 +125,7 @@ pub struct GroupSpec {
     /// The group's contact points.
     pub contacts: Option<NodeSelector>,
     /// Whether the group uses TLS.
+    #[serde(default, deserialize_with = "super::lenient::optional_boolean")]
     pub tls: Option<bool>,
     /// The group's certificates.
     pub certificate: Option<CertificateSpec>,
@@ -132,6 +147,7 @@ pub struct StartSchedule {
     /// Maximum random delay.
     pub jitter: DurationSpec,
     /// Wait for a `start` entry in the timeline.
+    #[serde(deserialize_with = "super::lenient::boolean")]
     pub later: bool,
 }
 
@@ -143,5 +159,6 @@ pub struct NetworkSpec {
     /// Applies to every link.
     pub default: LinkSpec,
     /// Overrides for specific links. The last match wins.
+    #[serde(deserialize_with = "super::lenient::or_empty")]
     pub links: Vec<LinkSpec>,
 }

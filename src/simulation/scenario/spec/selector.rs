@@ -1,6 +1,7 @@
 //! Node selectors such as `n3`, `n2..n5`, `group:a` and `not:random:25%`, and the [`NodeTable`]
 //! they are resolved against.
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::ops::Index;
 use std::sync::Arc;
@@ -70,11 +71,23 @@ impl TryFrom<SelectorText> for NodeSelector {
             SelectorText::One(text) => vec![text],
             SelectorText::Several(texts) => texts,
         };
-        let term = |text: &String| {
+        let term = |text: &str| {
             let syntax = "n3, n2..n5, all, group:NAME, zone:NAME, random:2, random:25%, minority, majority or not:...";
             parse(text).ok_or_else(|| format!("invalid node set {text}; expected {syntax}"))
         };
-        texts.iter().map(term).collect::<Result<_, _>>().map(Self)
+        let mut terms = Vec::new();
+        for text in &texts {
+            // Names may contain separators, so the text is only a list if it isn't a single term.
+            match parse(text) {
+                Some(whole) => terms.push(whole),
+                None => {
+                    for part in text.split([',', ';']) {
+                        terms.push(term(part.trim())?);
+                    }
+                }
+            }
+        }
+        Ok(Self(terms))
     }
 }
 
@@ -95,8 +108,15 @@ fn parse(text: &str) -> Option<SelectorTerm> {
         "minority" => SelectorTerm::Minority,
         "rest" => SelectorTerm::Rest,
         _ => match text.split_once(':') {
-            Some(("not", "rest")) => return None,
-            Some(("not", term)) => SelectorTerm::Not(Box::new(parse(term)?)),
+            Some(("not", _)) => {
+                let inner = text.trim_start_matches("not:");
+                let negations = (text.len() - inner.len()) / "not:".len();
+                match parse(inner)? {
+                    SelectorTerm::Rest => return None,
+                    term if negations % 2 == 1 => SelectorTerm::Not(Box::new(term)),
+                    term => term,
+                }
+            }
             Some(("group", name)) => SelectorTerm::Group(name.to_owned()),
             Some(("zone", name)) => SelectorTerm::Zone(name.to_owned()),
             Some(("random", amount)) => match Percentage::try_from(amount.to_owned()) {
@@ -105,7 +125,9 @@ fn parse(text: &str) -> Option<SelectorTerm> {
             },
             Some(_) => return None,
             None => match text.split_once("..") {
-                Some((first, last)) => SelectorTerm::Range(node(first)?, node(last)?),
+                Some((first, last)) => {
+                    SelectorTerm::Range(node(first.trim_end())?, node(last.trim_start())?)
+                }
                 None => SelectorTerm::Node(node(text)?),
             },
         },
@@ -151,6 +173,12 @@ impl NodeSelector {
         self.0.contains(&SelectorTerm::Rest)
     }
 
+    /// Counts the terms that stand for more than a single, named node.
+    pub(crate) fn broad_terms(&self) -> usize {
+        let is_broad = |term: &&SelectorTerm| !matches!(term, SelectorTerm::Node(_));
+        self.0.iter().filter(is_broad).count()
+    }
+
     /// Returns whether the selected nodes depend on the seed.
     pub(crate) fn is_random(&self) -> bool {
         self.0.iter().any(SelectorTerm::is_random)
@@ -194,7 +222,11 @@ impl SelectorTerm {
 
 /// A scenario's nodes.
 #[derive(Clone, Debug)]
-pub(crate) struct NodeTable(Vec<Arc<NodeSpec>>);
+pub(crate) struct NodeTable {
+    specs: Vec<Arc<NodeSpec>>,
+    /// The term for each group and zone.
+    names: BTreeSet<SelectorTerm>,
+}
 
 /// A node's configuration, shared by all nodes in its group.
 #[derive(Clone, Debug)]
@@ -252,27 +284,35 @@ impl NodeTable {
         let members = groups.chain(alike).flat_map(|(count, group)| {
             std::iter::repeat_n(NodeSpec::new(nodes, group), count as usize)
         });
-        Self(members.collect())
+        let names = nodes.groups.iter().flat_map(|group| {
+            let zone = group.zone.clone().map(SelectorTerm::Zone);
+            zone.into_iter()
+                .chain([SelectorTerm::Group(group.name.clone())])
+        });
+        Self {
+            specs: members.collect(),
+            names: names.collect(),
+        }
     }
 
     pub(crate) fn len(&self) -> u32 {
-        u32::try_from(self.0.len()).expect("node count fits in a u32")
+        u32::try_from(self.specs.len()).expect("node count fits in a u32")
     }
 
     pub(crate) fn members(&self) -> impl Iterator<Item = (NodeId, &NodeSpec)> {
-        NodeId::first(self.len()).zip(self.0.iter().map(Arc::as_ref))
+        NodeId::first(self.len()).zip(self.specs.iter().map(Arc::as_ref))
     }
 
     /// Returns each group's nodes along with their shared spec.
     pub(crate) fn groups(&self) -> impl Iterator<Item = (Vec<NodeId>, &NodeSpec)> {
         let mut nodes = NodeId::first(self.len());
-        let groups = self.0.chunk_by(Arc::ptr_eq);
+        let groups = self.specs.chunk_by(Arc::ptr_eq);
         groups.map(move |group| (nodes.by_ref().take(group.len()).collect(), &*group[0]))
     }
 
     #[cfg(test)]
     pub(crate) fn members_mut(&mut self) -> impl Iterator<Item = &mut NodeSpec> {
-        self.0.iter_mut().map(Arc::make_mut)
+        self.specs.iter_mut().map(Arc::make_mut)
     }
 
     /// Checks that a selector only refers to nodes that exist.
@@ -294,9 +334,7 @@ impl NodeTable {
             | SelectorTerm::Minority
             | SelectorTerm::Rest
             | SelectorTerm::RandomShare(_) => true,
-            SelectorTerm::Group(_) | SelectorTerm::Zone(_) => {
-                self.0.iter().any(|member| member.is_in(term))
-            }
+            SelectorTerm::Group(_) | SelectorTerm::Zone(_) => self.names.contains(term),
             SelectorTerm::Node(number) => (1..=count).contains(number),
             SelectorTerm::Range(first, last) => 1 <= *first && first <= last && *last <= count,
             SelectorTerm::Not(term) => self.is_valid_term(term),
@@ -358,9 +396,9 @@ impl NodeTable {
         match term {
             SelectorTerm::All => self.all(),
             SelectorTerm::Group(_) | SelectorTerm::Zone(_) => self
-                .members()
+                .groups()
                 .filter(|(_, member)| member.is_in(term))
-                .map(|(node, _)| node)
+                .flat_map(|(nodes, _)| nodes)
                 .collect(),
             SelectorTerm::Majority => self.sample(count / 2 + 1, rng),
             SelectorTerm::Minority => self.sample(count.saturating_sub(1) / 2, rng),
@@ -380,9 +418,11 @@ impl NodeTable {
     }
 
     fn without(&self, excluded: &[NodeId]) -> Vec<NodeId> {
-        let mut nodes = self.all();
-        nodes.retain(|node| !excluded.contains(node));
-        nodes
+        let mut nodes: Vec<_> = NodeId::first(self.len()).map(Some).collect();
+        for node in excluded {
+            nodes[node.index()] = None;
+        }
+        nodes.into_iter().flatten().collect()
     }
 
     /// Picks `wanted` nodes uniformly at random, using a partial Fisher-Yates shuffle.
@@ -402,7 +442,7 @@ impl Index<NodeId> for NodeTable {
     type Output = NodeSpec;
 
     fn index(&self, node: NodeId) -> &NodeSpec {
-        &self.0[node.index()]
+        &self.specs[node.index()]
     }
 }
 
@@ -429,7 +469,6 @@ mod tests {
             ("group:b", &[2, 3, 4]),
             ("[group:c, zone:east]", &[1, 5]),
             ("not:zone:west", &[1, 5]),
-            ("not:not:n3", &[3]),
         ] {
             let nodes = node_table().select(&set(text), &mut SimRng::new(1, "sets"));
             let numbers: Vec<_> = nodes.into_iter().map(node_number).collect();

@@ -19,6 +19,9 @@ use phalanx_config::source::yaml::{YamlContent, YamlKey, YamlNode};
 use phalanx_config::{ConfigError, FilePosition, LoadedConfig, MembershipSetting};
 use phalanx_gossip::member::{MemberId, Role};
 
+/// No setting has a path this long, and copying it for each key below would take quadratic time.
+const PATH_LEN_MAX: usize = 1_024;
+
 /// Settings in configuration file syntax. Settings that the simulator would ignore are rejected.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
@@ -104,7 +107,9 @@ fn insert(config: &mut Option<ConfigOverrides>, role: Role, setting: &Membership
 
 /// Replaces a setting wherever it appears in `value`, however its key is spelt or nested.
 fn replace(value: &mut Json, path: &str, setting: &MembershipSetting) {
-    if let Json::Object(entries) = value {
+    if let Json::Object(entries) = value
+        && path.len() <= PATH_LEN_MAX
+    {
         for (name, value) in entries {
             replace(value, &format!("{path}{name}."), setting);
         }
@@ -120,6 +125,7 @@ fn replace(value: &mut Json, path: &str, setting: &MembershipSetting) {
 /// the config loader to report.
 fn known_keys(value: &Json, path: &str) -> Vec<&'static SettingKey> {
     match value {
+        _ if path.len() > PATH_LEN_MAX => Vec::new(),
         Json::Object(entries) => entries
             .iter()
             .flat_map(|(name, value)| known_keys(value, &format!("{path}{name}.")))
@@ -221,12 +227,15 @@ impl NodeTable {
         if !has_listed_voters(config) {
             return None;
         }
-        let ids = || {
-            self.members()
-                .map(|(node, spec)| member_id(node, spec.role))
+        let exists = |voter: &MemberId| {
+            let number = voter.as_str().trim_start_matches('n').parse::<u32>();
+            let node = number
+                .ok()
+                .filter(|it| (1..=self.len()).contains(it))
+                .map(|it| NodeId(it - 1));
+            node.is_some_and(|node| member_id(node, self[node].role) == *voter)
         };
-        let voters = &config.node.voters;
-        let unknown = voters.iter().find(|voter| ids().all(|id| id != **voter))?;
+        let unknown = config.node.voters.iter().find(|voter| !exists(voter))?;
         Some(format!(
             "voter {unknown} matches no node; broker n1 has member id 1, while gateway n2 has \
              member id n2"

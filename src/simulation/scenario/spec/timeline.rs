@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use super::fault::FaultSpec;
 use super::timed::TimedEntry;
 use super::units::DurationSpec;
+use phalanx_config::parse_duration;
 
 /// A fault and its schedule.
 pub type TimelineEntry = TimedEntry<FaultSchedule, FaultSpec>;
@@ -58,8 +59,11 @@ impl TryFrom<String> for TimeRef {
             _ if edge.is_empty() => Ok(None),
             _ => Err(()),
         };
-        match (edge, DurationSpec::try_from(offset.to_owned())) {
-            (Ok(edge), Ok(DurationSpec(offset))) => Ok(Self { edge, offset }),
+        match (edge, parse_duration(offset)) {
+            (Ok(edge), Ok(offset)) => Ok(Self {
+                edge,
+                offset: DurationSpec::within_limit(offset)?.0,
+            }),
             _ => Err(format!(
                 "invalid time {text}; expected 10s, ID.end, ID.end + 5s or similar"
             )),
@@ -98,16 +102,19 @@ impl TimelineEntry {
         self.when.at.unwrap_or_default().0 + self.when.lasts.unwrap_or_default().0
     }
 
-    /// Returns the maximum number of faults the entry can produce in a run lasting `duration`.
-    pub(crate) fn faults_max(&self, duration: Duration) -> u128 {
-        let times = |span: Duration, gap: Duration| span.as_nanos() / gap.as_nanos().max(1) + 1;
+    /// Returns the maximum number of times the entry's fault can occur in a run lasting `duration`.
+    /// For chaos, this is the expected number of random faults.
+    pub(crate) fn occurrences_max(&self, duration: Duration) -> u128 {
+        let first = self.when.at.unwrap_or_default().0;
+        let times =
+            |last: Duration, gap: u128| last.saturating_sub(first).as_nanos() / gap.max(1) + 1;
         let starts = self.when.every.map_or(1, |every| {
             let limit = self.when.times.unwrap_or(u32::MAX);
-            times(self.last_start(duration), every.0).min(limit.into())
+            times(self.last_start(duration), every.0.as_nanos()).min(limit.into())
         });
         starts.saturating_mul(match &self.what {
-            FaultSpec::Chaos(chaos) => times(chaos.until.0, chaos.mean_gap.0),
-            FaultSpec::Inject(inject) => inject.count.into(),
+            // Gaps are drawn in whole microseconds.
+            FaultSpec::Chaos(chaos) => times(chaos.until.0, chaos.mean_gap.0.as_micros() * 1_000),
             _ => 1,
         })
     }

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use super::limits::DURATION_YEARS_MAX;
 use crate::Probability;
 use phalanx_common::HumanDuration;
 
@@ -14,6 +15,16 @@ use phalanx_common::HumanDuration;
 pub struct DurationSpec(#[cfg_attr(test, schemars(with = "String"))] pub Duration);
 
 impl DurationSpec {
+    pub(super) fn within_limit(time: Duration) -> Result<Self, String> {
+        if time > HumanDuration::YEAR * DURATION_YEARS_MAX {
+            let time = HumanDuration(time);
+            return Err(format!(
+                "durations are limited to {DURATION_YEARS_MAX} years, got {time}"
+            ));
+        }
+        Ok(Self(time))
+    }
+
     pub(crate) const fn is_zero(&self) -> bool {
         self.0.is_zero()
     }
@@ -23,7 +34,7 @@ impl TryFrom<String> for DurationSpec {
     type Error = String;
 
     fn try_from(text: String) -> Result<Self, String> {
-        phalanx_config::parse_duration(&text).map(Self)
+        phalanx_config::parse_duration(&text).and_then(Self::within_limit)
     }
 }
 
@@ -44,7 +55,11 @@ impl TryFrom<String> for Percentage {
 
     fn try_from(text: String) -> Result<Self, String> {
         let invalid = || format!("expected a percentage such as 5% or 0.1%, got {text}");
-        let number = text.strip_suffix('%').ok_or_else(invalid)?;
+        let number = text
+            .trim()
+            .strip_suffix('%')
+            .ok_or_else(invalid)?
+            .trim_end();
         let (whole, decimals) = number.split_once('.').unwrap_or((number, ""));
         let digits = format!("{whole}{decimals:0<4}");
         let is_number = digits.bytes().all(|digit| digit.is_ascii_digit());
@@ -74,7 +89,16 @@ impl TryFrom<String> for ByteSize {
     type Error = String;
 
     fn try_from(text: String) -> Result<Self, String> {
-        let units = [("KB", 1 << 10), ("MB", 1 << 20), ("B", 1), ("", 1)];
+        let units = [
+            ("kb", 1 << 10),
+            ("kib", 1 << 10),
+            ("mb", 1 << 20),
+            ("mib", 1 << 20),
+            ("gb", 1 << 30),
+            ("gib", 1 << 30),
+            ("b", 1),
+            ("", 1),
+        ];
         let bytes = with_unit(&text, &units).and_then(|bytes| usize::try_from(bytes).ok());
         let invalid = || format!("expected a size such as 512, 8KB or 1MB, got {text}");
         bytes.map(Self).ok_or_else(invalid)
@@ -125,7 +149,10 @@ impl TryFrom<String> for Ppm {
     type Error = String;
 
     fn try_from(text: String) -> Result<Self, String> {
-        let number = text.strip_suffix("ppm").and_then(|text| text.parse().ok());
+        let number = text
+            .trim()
+            .strip_suffix("ppm")
+            .and_then(|text| text.trim_end().parse().ok());
         let number = number.filter(|number: &i32| number.unsigned_abs() < 1_000_000);
         let invalid = || format!("expected a drift such as 200ppm or -200ppm, got {text}");
         number.map(Self).ok_or_else(invalid)
@@ -138,8 +165,9 @@ impl From<Ppm> for String {
     }
 }
 
-/// Parses an integer with a unit suffix, using the first entry in `units` that matches.
+/// Parses an integer with a unit suffix in any case, using the first entry in `units` that matches.
 fn with_unit(text: &str, units: &[(&str, u64)]) -> Option<u64> {
+    let text = text.trim().to_ascii_lowercase();
     let (number, factor) = units.iter().find_map(|(unit, factor)| {
         let number = text.strip_suffix(unit)?;
         Some((number, *factor))

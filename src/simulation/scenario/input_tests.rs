@@ -1,0 +1,173 @@
+//! Tests scenarios as people really write them, and scenarios at and beyond the limits.
+
+use serde_json::{Value as Json, json};
+
+use super::{LoadedScenario, SimRunner, run};
+
+fn parse(text: &str) -> Result<LoadedScenario, String> {
+    LoadedScenario::parse(text, "a.yaml".as_ref()).map_err(|error| error.to_string())
+}
+
+fn timeline(nodes: u32, entry: &str, copies: usize) -> String {
+    let entries = format!("  - {{{entry}}}\n").repeat(copies);
+    format!("nodes: {{count: {nodes}}}\ntimeline:\n{entries}")
+}
+
+fn with_certificate(certificate: &str) -> String {
+    format!("duration: 5s\nnodes: {{count: 2, tls: true, certificate: {{{certificate}}}}}")
+}
+
+#[track_caller]
+fn assert_refused(text: &str, expected: &str) {
+    let start = &text[..text.len().min(200)];
+    let error = parse(text).map(drop).expect_err(start);
+    assert!(error.contains(expected), "{start}\n{error}");
+}
+
+#[test]
+fn ordinary_spellings_equal_clean_ones() {
+    let link = |keys: &str| timeline(3, &format!("at: 1s, link: {{{keys}}}"), 1);
+    let nodes = |keys: &str| format!("nodes: {{count: 3, {keys}}}");
+    let group = |keys: &str| format!("nodes: {{groups: [{{name: a, count: 1, {keys}}}]}}");
+    let top = |keys: &str| format!("nodes: {{count: 3}}\n{keys}");
+    for (written, clean) in [
+        (link("from: 'n1, n2;n3'"), link("from: [n1, n2, n3]")),
+        (link("from: n1 .. n2"), link("from: n1..n2")),
+        (link("from: not:not:n1"), link("from: n1")),
+        (link("loss: 5 %"), link("loss: 5%")),
+        (link("bandwidth: 10 Mbit"), link("bandwidth: 10mbit")),
+        (
+            link("queue: 8 KiB, mtu: 1kB"),
+            link("queue: 8KB, mtu: 1024"),
+        ),
+        (link("both_ways: Yes"), link("both_ways: true")),
+        (nodes("tls: on"), nodes("tls: true")),
+        (nodes("tls: 'false'"), nodes("tls: false")),
+        (group("tls: no"), group("tls: false")),
+        (group("tls: ~"), group("")),
+        (
+            top("timeline:\n# - {at: 1s, crash: n1}\nnetwork:\n"),
+            top(""),
+        ),
+    ] {
+        let contents = |text| -> Json { json!(parse(text).expect(text).scenario) };
+        assert_eq!(contents(&written), contents(&clean), "{written}");
+    }
+}
+
+#[test]
+fn ambiguous_values_name_the_cause() {
+    assert_refused(
+        &with_certificate("trusts: ['a,b']"),
+        "list names separately",
+    );
+    assert_refused(&with_certificate("trusts: a"), "expected a list");
+    assert_refused(&with_certificate("shared: maybe"), "expected true or false");
+    assert_refused("nodes: {count: 1}\nexpect:\n", "expect is empty");
+}
+
+#[test]
+fn limits_apply_to_the_whole_scenario() {
+    let repeated = |fault: &str| format!("at: 1s, every: 1s, times: 90000, {fault}");
+    let value = "x".repeat(8_000);
+    let metadata = format!("metadata: {{nodes: n1, key: a, value: {value}}}");
+    let rolling = "at: 1s, every: 1h, times: 300, rolling_restart: {nodes: all, down: 1s, gap: 1s}";
+    let chaos = "at: 1s, chaos: {mean_gap: 499ns, until: 1101ms}";
+    let many_terms = format!("at: 1s, crash: [{}]", "all, ".repeat(501));
+    let trusts = format!(
+        "at: 1s, certificate: {{nodes: all, certificate: {{trusts: [{}]}}}}",
+        "a, ".repeat(500)
+    );
+    for (nodes, entry, copies, expected) in [
+        (10_001, "at: 1s, crash: n1", 1, "1 to 10000 nodes"),
+        (
+            5,
+            &repeated("pause: n1"),
+            3,
+            "a.yaml:5: the timeline expands to more than 200000 faults",
+        ),
+        (1_000, rolling, 1, "200000 faults"),
+        (5, chaos, 1, "200000 faults"),
+        (
+            5,
+            &repeated("inject: {to: n1, kind: random, count: 2}"),
+            1,
+            "100000 datagrams",
+        ),
+        (100, &repeated("isolate: n1"), 1, "select nodes more than"),
+        (10_000, &many_terms, 1, "select nodes more than"),
+        (
+            10_000,
+            "at: 1s, majorities_ring: all",
+            1,
+            "select nodes more than",
+        ),
+        (5, &repeated(&metadata), 1, "256 MiB"),
+        (10_000, &trusts, 1, "256 MiB"),
+        (5, "at: 1s, pause: n1, for: 11y", 1, "limit is 10 years"),
+        (5, "at: 10000y, pause: n1", 1, "limited to 9999 years"),
+        (5, "after: 10000y, pause: n1", 1, "limited to 9999 years"),
+    ] {
+        assert_refused(&timeline(nodes, entry, copies), expected);
+    }
+    assert_refused(
+        "nodes: {count: 1}\nduration: 11y",
+        "a.yaml:2: the run would last 11years",
+    );
+}
+
+#[test]
+fn settings_are_limited_over_all_groups() {
+    let groups = |count| "{name: a, count: 1}, ".repeat(count);
+    let name = |len| format!("{{zeebe.broker.cluster.clusterName: {}}}", "a".repeat(len));
+    let restarts = format!("{{at: 1s, restart: {{nodes: n1, config: {}}}}}, ", name(1)).repeat(100);
+    let text = format!(
+        "nodes: {{groups: [{}]}}\ntimeline: [{restarts}]",
+        groups(100)
+    );
+    assert_refused(&text, "10000 sets of settings");
+    let text = format!(
+        "nodes: {{groups: [{}], config: {}}}",
+        groups(200),
+        name(100_000)
+    );
+    assert_refused(&text, "16 MiB");
+}
+
+#[test]
+fn large_scenarios_within_the_limits_load() {
+    let flood = "at: 1s, inject: {to: n1, kind: random, count: 100000}";
+    let negations = format!("at: 1s, crash: {}n1", "not:".repeat(100_001));
+    for text in [
+        timeline(10_000, "at: 1s, isolate: n2", 1),
+        timeline(3, flood, 3),
+        timeline(3, &negations, 1),
+        timeline(3, "at: 1s, crash: n1, for: 9999y", 1) + "duration: 1m",
+    ] {
+        assert_eq!(parse(&text).map(drop), Ok(()));
+    }
+}
+
+#[test]
+fn unusable_certificates_are_refused() {
+    assert_refused(
+        &with_certificate("from: 2y"),
+        "expires before it becomes valid",
+    );
+    let authority = format!("authority: {}", "a".repeat(1_025));
+    assert_refused(&with_certificate(&authority), "limited to 1024 bytes");
+}
+
+#[test]
+fn extreme_certificates_run() {
+    let authority = format!("authority: {}", "a".repeat(1_024));
+    for (certificate, passes) in [
+        ("valid: 9999y", true),
+        (&authority, true),
+        ("from: 9000y, valid: 9999y", false),
+    ] {
+        let case = parse(&with_certificate(certificate)).unwrap().case(1);
+        let failure = run(&case, &mut SimRunner::new(&case)).failure;
+        assert_eq!(failure.is_none(), passes, "{certificate}: {failure:?}");
+    }
+}
