@@ -348,6 +348,33 @@ fn ipv6_only_cluster_needs_no_advertised_host() {
     }
 }
 
+/// This setting is the default on Windows.
+#[ignore = "needs root; run by `.ci/run root`"]
+#[test]
+fn management_ports_accept_ipv4_despite_bindv6only() {
+    let Some(network) = NamespaceNetwork::new(1, &["10.77.0.N/24 dev eth0"]) else {
+        return;
+    };
+    network.exec(1, &["tee", "/proc/sys/net/ipv6/bindv6only"], "1");
+    let variables = [
+        ("MANAGEMENT_SERVER_ADDRESS", "::"),
+        ("MANAGEMENT_SERVER_METRICS_ADDRESS", "::"),
+        ("MANAGEMENT_SERVER_METRICS_PORT", "9601"),
+        ("MANAGEMENT_SERVER_TOKEN", "8d6bff1b2c0e4a7f93"),
+    ];
+    let directory = tempfile::tempdir().unwrap();
+    let mut command = network.phalanx(1, &["broker"], &[]);
+    let _broker = ChildProcess::spawn("broker", command.envs(variables), directory.path());
+    for admin in ["127.0.0.1:9600", "127.0.0.1:9601", "[::1]:9600"] {
+        wait_until(&format!("{admin} responds"), TIMEOUT, || {
+            let mut ready = network.phalanx(1, &["ready", "--admin", admin], &[]);
+            let output = ready.output().unwrap();
+            let error = || format!("{output:?}");
+            output.status.success().then_some(()).ok_or_else(error)
+        });
+    }
+}
+
 /// In IPVS mode, kube-proxy gives every host each Service's address, on an interface that stays
 /// down. Here, nftables stands in for IPVS and routes the Service to the first node.
 #[ignore = "needs root; run by `.ci/run root`"]
