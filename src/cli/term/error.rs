@@ -3,7 +3,7 @@
 use std::fmt;
 
 use super::escape;
-use phalanx_common::{ErrorChain, Remedy};
+use phalanx_common::{ErrorChain, Remedy, escape_line};
 use phalanx_config::schema::SettingKey;
 use phalanx_config::{ConfigError, Diagnostic};
 
@@ -19,6 +19,9 @@ use phalanx_config::{ConfigError, Diagnostic};
 #[derive(Clone, Debug)]
 pub(crate) struct ErrorReport {
     pub(crate) cause: String,
+    /// Lines that continue the cause, such as the end of a log. Anywhere else, a line break is
+    /// assumed to come from a user's text, and is escaped.
+    pub(crate) excerpt: Option<String>,
     pub(crate) help: Option<String>,
     pub(crate) note: Option<String>,
     /// The setting that kept the node from starting, if known.
@@ -30,6 +33,17 @@ impl ErrorReport {
         Self {
             help: Some(help.into()),
             ..Self::from(cause.into())
+        }
+    }
+
+    /// Reports a cause that is meant to span several lines.
+    pub(crate) fn multiline(text: &str) -> Self {
+        match text.split_once('\n') {
+            Some((cause, excerpt)) => Self {
+                excerpt: Some(excerpt.to_owned()),
+                ..cause.into()
+            },
+            None => text.into(),
         }
     }
 
@@ -54,19 +68,25 @@ impl ErrorReport {
 
     /// Formats the report for a terminal, escaping whatever it quotes from a file.
     pub(crate) fn render(&self) -> String {
-        let mut text = format!("error: {}", self.cause);
+        let mut text = format!("error: {}", escape_line(&self.cause));
+        if let Some(excerpt) = &self.excerpt {
+            text += &format!("\n{}", escape::lines(excerpt, "\n"));
+        }
         for (label, hint) in [("help", &self.help), ("note", &self.note)] {
             if let Some(hint) = hint {
-                text += &format!("\n  {label}: {hint}");
+                text += &format!("\n  {label}: {}", escape_line(hint));
             }
         }
-        escape::lines(&text, "\n")
+        text
     }
 }
 
 impl fmt::Display for ErrorReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.cause)?;
+        if let Some(excerpt) = &self.excerpt {
+            write!(f, "\n{excerpt}")?;
+        }
         let mut hints = self.help.iter().chain(&self.note);
         hints.try_for_each(|hint| write!(f, "; {hint}"))
     }
@@ -76,6 +96,7 @@ impl From<String> for ErrorReport {
     fn from(cause: String) -> Self {
         Self {
             cause,
+            excerpt: None,
             help: None,
             note: None,
             setting: None,

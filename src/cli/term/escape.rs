@@ -4,6 +4,7 @@
 //! ask for JSON. JSON is escaped at print time instead, in a way that preserves its values.
 
 use std::mem;
+use std::path::Path;
 
 use serde_json::Value;
 
@@ -14,6 +15,11 @@ use phalanx_common::{escape_line, needs_escaping};
 pub(crate) fn lines(text: &str, separator: &str) -> String {
     let lines: Vec<String> = text.split('\n').map(escape_line).collect();
     lines.join(separator)
+}
+
+/// Escapes a path onto one line. Bytes that aren't UTF-8 become U+FFFD.
+pub(crate) fn path(path: &Path) -> String {
+    escape_line(&path.to_string_lossy())
 }
 
 /// Escapes `text` onto one line of at most `width` characters.

@@ -3,12 +3,12 @@
 use std::env;
 use std::process::ExitCode;
 
-use clap::error::ContextKind;
+use clap::error::{ContextKind, ContextValue};
 
 use super::error::ErrorReport;
-use super::escape;
 use super::output::{print_stderr, warnings};
 use super::terminal::wrap;
+use phalanx_common::escape_line;
 use phalanx_config::ConfigError;
 use phalanx_config::schema::table;
 use phalanx_gossip::member::Role;
@@ -79,7 +79,7 @@ impl CommandError {
         let warnings = self
             .warnings
             .iter()
-            .map(|text| escape::lines(&format!("warning: {text}"), "\n"));
+            .map(|text| escape_line(&format!("warning: {text}")));
         warnings.chain(self.reports.iter().map(ErrorReport::render))
     }
 }
@@ -143,7 +143,7 @@ pub(crate) fn exit_codes_help() -> String {
 
 /// Prints a clap error. Help and version requests count as success, and anything else as a usage
 /// error.
-pub(crate) fn usage(error: &clap::Error) -> CommandResult {
+pub(crate) fn usage(mut error: clap::Error) -> CommandResult {
     let has_key = env::args_os().any(|arg| arg.to_string_lossy().contains("PRIVATE KEY"));
     if has_key && error.use_stderr() {
         // clap would echo the argument, and the error might end up in a log.
@@ -153,17 +153,28 @@ pub(crate) fn usage(error: &clap::Error) -> CommandResult {
         );
         return Err(CommandError::usage(report));
     }
-    if let Some(report) = explain_guess(error) {
+    if let Some(report) = explain_guess(&error) {
         return Err(CommandError::usage(report));
     }
     if error.use_stderr() {
-        // clap would echo an argument's control characters.
+        escape_context(&mut error);
         print_stderr(error.to_string().trim_end());
         return Err(CommandError::silent(ExitStatus::Usage));
     }
     // If the terminal is gone, there is nowhere to report that.
     let _ = error.print();
     Ok(())
+}
+
+/// Escapes the arguments that clap quotes in an error.
+fn escape_context(error: &mut clap::Error) {
+    let escaped = error.context().filter_map(|(kind, value)| match value {
+        ContextValue::String(text) => Some((kind, ContextValue::String(escape_line(text)))),
+        _ => None,
+    });
+    for (kind, value) in escaped.collect::<Vec<_>>() {
+        error.insert(kind, value);
+    }
 }
 
 /// Recognises a newcomer's likely guesses, for which clap's closest spelling would be no help.

@@ -18,7 +18,7 @@ use tokio::{io::Interest, net::unix::pipe::Sender};
 
 use super::escape;
 use crate::term::exit::{CommandError, CommandResult};
-use phalanx_common::ErrorChain;
+use phalanx_common::{ErrorChain, escape_line};
 use phalanx_config::{ConfigError, Diagnostic};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -34,7 +34,7 @@ pub(crate) fn print_stderr(text: impl Display) {
 }
 
 pub(crate) fn print_warning(text: impl Display) {
-    print_stderr(format_args!("warning: {text}"));
+    print_stderr(escape_line(&format!("warning: {text}")));
 }
 
 pub(crate) fn report_warnings(warnings: &[Diagnostic]) {

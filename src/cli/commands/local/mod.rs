@@ -32,11 +32,13 @@ use tokio::time::{Instant, sleep, timeout_at};
 use super::run::runtime;
 use crate::daemon::nonblocking::NonBlockingWriter;
 use crate::daemon::signals::{INTERRUPT, SignalListener};
+use crate::term::escape;
 use crate::term::exit::{CommandError, CommandResult, ExitStatus};
 use crate::term::output::{OutputFormat, columns, stdout_closed};
 use crate::term::terminal::CLEAR;
 use crate::term::traffic::TrafficProtection;
 use checks::{Check, CheckFailure};
+use phalanx_common::escape_line;
 use phalanx_node::NodeConfig;
 use plan::LocalClusterPlan;
 use progress::{Progress, STALL_TIMEOUT};
@@ -99,7 +101,7 @@ async fn run_cluster(
         let _ = plan.remove_logs();
     })?;
     for warning in &loaded.warnings {
-        err.write_line(format_args!("warning: {warning}"));
+        err.write_line(escape_line(&format!("warning: {warning}")));
     }
     let children = plan.nodes.iter().map(|node| node.start(&plan.overrides));
     let mut cluster = LocalCluster {
@@ -202,7 +204,7 @@ impl LocalCluster<'_> {
                 Err(CheckFailure { node, cause }) => ("FAIL", format!("node {}: {cause}", node.id)),
             };
             self.print(
-                &format!(" {verdict:<6}{name:<16}{text}"),
+                &format!(" {verdict:<6}{name:<16}{}", escape_line(&text)),
                 json!({ "check": name, "ok": outcome.is_ok(), "text": text }),
             );
             let failure = outcome.err().map(|CheckFailure { node, cause }| {
@@ -322,7 +324,7 @@ impl LocalCluster<'_> {
     fn print(&self, human: &str, json: Value) {
         match self.format {
             OutputFormat::Human => self.out.write_line(human),
-            OutputFormat::Json => self.out.write_line(json),
+            OutputFormat::Json => self.out.write_line(escape::json(&json.to_string())),
         }
     }
 
@@ -354,7 +356,7 @@ impl LocalCluster<'_> {
             "{}\n\n{}{hint}Logs: {}\n",
             columns(["node", "pid", "address", "dashboard"], rows),
             self.plan.overrides,
-            self.plan.directory.display()
+            escape::path(&self.plan.directory)
         )
     }
 
@@ -371,7 +373,7 @@ impl LocalCluster<'_> {
                     "pid": child.id(),
                     "address": node.addr,
                     "admin": format!("http://{}", node.admin),
-                    "log": node.log,
+                    "log": node.log.to_string_lossy(),
                 })
             });
         json!({

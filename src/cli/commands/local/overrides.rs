@@ -4,6 +4,7 @@ use std::fmt;
 
 use serde::Serialize;
 
+use phalanx_common::escape_line;
 use phalanx_config::LOG_LEVEL_VARIABLE;
 use phalanx_config::schema::{self, Group, SettingKey, SettingSpec, table};
 use phalanx_gossip::member::Role;
@@ -64,6 +65,7 @@ impl fmt::Display for Overrides {
             ("Ignored (not a broker setting)", &self.unused),
         ] {
             if !names.is_empty() {
+                let names: Vec<_> = names.iter().map(|name| escape_line(name)).collect();
                 writeln!(f, "{heading}:\n  {}\n", names.join("\n  "))?;
             }
         }

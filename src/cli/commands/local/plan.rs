@@ -14,6 +14,8 @@ use tokio::process::{Child, Command};
 use super::LocalClusterArgs;
 use super::overrides::Overrides;
 use crate::client::parse_admin_url;
+use crate::term::error::ErrorReport;
+use crate::term::escape;
 use crate::term::exit::{CommandError, ExitStatus};
 use crate::term::output::one_line;
 use phalanx_config::schema::{SettingKey, SettingSpec, table};
@@ -201,11 +203,11 @@ impl LocalNodePlan {
             let tail = &lines[lines.len().saturating_sub(TAIL_LINES_MAX)..];
             text += &format!(
                 "\nlast lines of {}:\n{}",
-                self.log.display(),
+                escape::path(&self.log),
                 tail.join("\n")
             );
         }
-        CommandError::failed(text)
+        CommandError::failed(ErrorReport::multiline(&text))
     }
 }
 
@@ -300,6 +302,13 @@ fn make_certificates(
     directory: &Path,
     size: u16,
 ) -> Result<Vec<[(&'static str, String); 3]>, CommandError> {
+    if directory.to_str().is_none() {
+        return Err(cannot_start(format!(
+            "cannot use {} for certificates, since settings must be UTF-8. Set TMPDIR to another \
+             directory",
+            directory.display()
+        )));
+    }
     let failed = |error| {
         let error = one_line(&error);
         cannot_start(format!("cannot generate development certificates: {error}"))

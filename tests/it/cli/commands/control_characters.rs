@@ -163,10 +163,37 @@ fn logs_escape_control_characters_in_settings() {
 }
 
 #[test]
-fn usage_errors_escape_control_characters() {
-    let word = PAYLOAD.replace('\n', "");
-    for args in [&[&*word][..], &["members", "--state", &word]] {
-        let output = phalanx(&[]).args(args).output().unwrap();
-        assert_escaped(args[0], &output.stderr);
+fn errors_escape_control_characters_in_arguments() {
+    for words in [
+        "",
+        "members --state",
+        "config check --config",
+        "certs inspect",
+        "simulate",
+    ] {
+        let mut command = phalanx(&[]);
+        command.args(words.split_whitespace()).arg(PAYLOAD);
+        assert_escaped(words, &command.output().unwrap().stderr);
+    }
+}
+
+#[cfg(target_os = "linux")]
+#[test]
+fn local_cluster_copes_with_any_temporary_directory() {
+    use std::ffi::OsStr;
+    use std::os::unix::ffi::OsStrExt;
+
+    let parent = tempfile::tempdir().unwrap();
+    let name = [PAYLOAD.as_bytes(), b"\xff"].concat();
+    let directory = parent.path().join(OsStr::from_bytes(&name));
+    std::fs::create_dir(&directory).unwrap();
+    for format in ["human", "json"] {
+        let output = phalanx(&[])
+            .args(["local", "--check", "--nodes", "1", "--format", format])
+            .env("TMPDIR", &directory)
+            .output()
+            .unwrap();
+        assert!(output.status.success(), "{output:?}");
+        assert_escaped("local", &output.stdout);
     }
 }
