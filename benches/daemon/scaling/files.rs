@@ -68,7 +68,7 @@ async fn settings(meter: &mut Meter, scale: usize) -> Result<()> {
         ),
         (
             "other programs' keys",
-            lines(930 * scale, |n| {
+            lines(113 * scale, |n| {
                 format!("app{}.part{n}: {{size: {n}, tags: [a, b]}}", n % 17)
             }),
         ),
@@ -86,9 +86,10 @@ async fn settings(meter: &mut Meter, scale: usize) -> Result<()> {
 }
 
 async fn issuing(meter: &mut Meter, scale: usize) -> Result<()> {
-    let size = 47 * scale;
+    let size = 9 * scale;
     let args = format!("certs dev out --nodes {size}");
     meter.command("certs dev: nodes", size, &args).await?;
+    let size = 47 * scale;
     let issue = "certs node out --ca ca/ca.pem";
     let ids = list(size, ",", |n| match n % 3 {
         0 => format!("{}", n / 3),

@@ -14,6 +14,8 @@ use crate::cluster::Cluster;
 use crate::meter::{Meter, list};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
+/// How much of the backlog a client reads, since an event stream has no end.
+const READ_LEN_MAX: u64 = 5_000_000;
 
 pub(crate) async fn measure(meter: &mut Meter, scale: usize) -> Result<()> {
     let size = 310 * scale;
@@ -163,7 +165,7 @@ async fn changes(meter: &mut Meter, scale: usize, node: &Node) -> Result<()> {
         .await
 }
 
-/// Measures clients that request a backlog of several megabytes and then stop reading.
+/// Measures clients that request a backlog of several megabytes and all stall before reading it.
 async fn subscribers(meter: &mut Meter, scale: usize, node: &Node) -> Result<()> {
     let (admin, _server) = serve(node).await?;
     let publisher = builder("publisher")
@@ -185,7 +187,10 @@ async fn subscribers(meter: &mut Meter, scale: usize, node: &Node) -> Result<()>
             for _ in 0..size {
                 streams.push(open(admin, path).await?);
             }
-            Ok(streams)
+            for stream in streams {
+                copy(&mut stream.take(READ_LEN_MAX), &mut sink()).await?;
+            }
+            Ok(())
         };
         meter
             .call(&format!("GET {name}: stalled clients"), size, stall)
