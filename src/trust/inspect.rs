@@ -10,6 +10,7 @@ use super::Passphrase;
 use crate::load::error::{CertLoadError, CertSource};
 use crate::load::format::is_pkcs12;
 use crate::load::input::LoadedPem;
+use crate::load::password::Password;
 use crate::store::lint::peer_refusals;
 use crate::store::node_credentials::{presented_chain, read_pair};
 use crate::verify::anchor_origin::AnchorOrigin;
@@ -61,8 +62,11 @@ pub struct CertificateInfo {
 #[derive(Clone, Debug)]
 pub struct CertFileInspection {
     /// The certificates in file order. For PKCS#12, the one matching the private key comes first.
+    ///
+    /// Later certificates are omitted if their trust settings disable them, since DER has no way to
+    /// say so.
     pub certificates: Vec<CertificateDer<'static>>,
-    /// The details of each certificate, in the same order.
+    /// The details of every certificate in the file.
     pub infos: Vec<CertificateInfo>,
     /// The chain that a node using this file would present, unless it is too large.
     pub presented: Result<Vec<CertificateDer<'static>>, VerifyError>,
@@ -86,11 +90,12 @@ impl CertFileInspection {
         password: Option<&Passphrase>,
         now: Timestamp,
     ) -> Result<Self, CertLoadError> {
-        let secret = password.map(Passphrase::secret).transpose()?;
+        let secret = password.map(Passphrase::read).transpose()?;
         let mut input = LoadedPem::read(CertSource::Certificates, file)?;
         if is_pkcs12(input.bytes()) {
-            let password = secret.as_ref().map_or("", |text| text.expose());
-            input = LoadedPem::read(CertSource::KeyStore, file)?.open_store(password)?;
+            input.cert_source = CertSource::KeyStore;
+            let empty = Password::from_value("");
+            input = input.open_store(secret.as_ref().unwrap_or(&empty))?;
         }
         let certificates = match key {
             Some(key) => {
@@ -104,7 +109,10 @@ impl CertFileInspection {
             presented: presented_chain(&certificates),
             error: verify_leaf(&certificates, now).err(),
             is_ca_only: is_ca_only(&certificates[0]),
-            certificates: certificates.iter().map(|one| one.der().clone()).collect(),
+            certificates: (certificates.iter().enumerate())
+                .filter(|(index, one)| *index == 0 || one.trust_settings().allows_nodes())
+                .map(|(_, one)| one.der().clone())
+                .collect(),
         })
     }
 }

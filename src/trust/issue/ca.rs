@@ -16,7 +16,7 @@ use super::{IssueError, NodeCertRequest, NodeKey, key};
 use crate::load::error::CertSource;
 use crate::load::input::LoadedPem;
 use crate::load::secret::Secret;
-use crate::store::node_credentials::read_pair;
+use crate::store::node_credentials::{presented_chain, read_pair};
 use crate::store::options::Passphrase;
 use crate::verify::anchor_origin::AnchorOrigin;
 use crate::verify::identity::{IdentityRules, PeerClaims};
@@ -100,7 +100,7 @@ impl Ca {
     ) -> Result<Self, IssueError> {
         let input = LoadedPem::read(CertSource::TrustedCertificates, certificate)?;
         let key_input = LoadedPem::read(CertSource::PrivateKey, key)?;
-        let secret = passphrase.map(Passphrase::secret).transpose()?;
+        let secret = passphrase.map(Passphrase::read).transpose()?;
         let (certificates, _) = read_pair(&input, &key_input, secret.as_ref())?;
         let pair = key::read_key_pair(&key_input, secret.as_ref())?;
         let own = &certificates[0];
@@ -180,6 +180,8 @@ impl Ca {
         for role in [PeerRole::Server, PeerRole::Client] {
             path::verify(&truststore, chain, role, &PeerClaims::default(), now).map_err(refused)?;
         }
+        let chain_file = [&[parse_issued(leaf)], &self.certificates[..]].concat();
+        presented_chain(&chain_file).map_err(refused)?;
         Ok(())
     }
 
@@ -204,6 +206,8 @@ impl Ca {
     pub fn certificates_pem(&self) -> String {
         self.certificates
             .iter()
+            // The copy has no trust settings, so it would re-enable the certificate.
+            .filter(|certificate| certificate.trust_settings().allows_nodes())
             .map(ParsedCertificate::der)
             .map(|der| pem::encode(CERTIFICATE, der).to_string())
             .collect()

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use zeroize::Zeroizing;
 
 use super::IssueError;
+use crate::load::input::FILE_LEN_MAX;
 
 /// A set of new files to be written together.
 #[derive(Default)]
@@ -38,8 +39,9 @@ impl FileBatch {
     ///
     /// # Errors
     ///
-    /// Returns [`IssueError::Exists`] if a file is already there, or [`IssueError::Write`] on an
-    /// I/O error. Any files and directories created so far are removed again.
+    /// Returns [`IssueError::Exists`] if a file is already there, [`IssueError::TooLarge`] if
+    /// nodes couldn't load one, or [`IssueError::Write`] on an I/O error. Any files and directories
+    /// created so far are removed again.
     pub fn write(&self) -> Result<(), IssueError> {
         let mut created = CreatedFiles::default();
         for file in &self.0 {
@@ -67,6 +69,10 @@ impl CreatedFiles {
     }
 
     fn create_file(&mut self, file: &NewFile) -> Result<(), IssueError> {
+        if file.text.len() as u64 > FILE_LEN_MAX {
+            let file = file.path.clone();
+            return Err(IssueError::TooLarge { file });
+        }
         let mut options = OpenOptions::new();
         options.write(true).create_new(true);
         #[cfg(unix)]

@@ -11,6 +11,7 @@ use super::{IssueError, SigningRequest};
 use crate::load::error::{CertLoadError, CertSource};
 use crate::load::input::LoadedPem;
 use crate::load::key;
+use crate::load::password::Password;
 use crate::load::secret::Secret;
 use crate::store::options::Passphrase;
 use crate::x509::pem;
@@ -34,7 +35,7 @@ impl NodeKey {
     /// Returns a [`CertLoadError`] if the file doesn't contain a usable key.
     pub fn load(file: &Path, passphrase: Option<&Passphrase>) -> Result<Self, CertLoadError> {
         let input = LoadedPem::read(CertSource::PrivateKey, file)?;
-        let secret = passphrase.map(Passphrase::secret).transpose()?;
+        let secret = passphrase.map(Passphrase::read).transpose()?;
         Ok(Self::Existing(read_key_pair(&input, secret.as_ref())?))
     }
 }
@@ -46,7 +47,7 @@ pub(super) fn generate() -> Result<KeyPair, rcgen::Error> {
 
 pub(super) fn read_key_pair(
     input: &LoadedPem,
-    passphrase: Option<&Secret>,
+    passphrase: Option<&Password>,
 ) -> Result<KeyPair, CertLoadError> {
     let found = key::read(input, passphrase)?;
     // Any key that can sign handshakes can sign certificates too, and this check gives better

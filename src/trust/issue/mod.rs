@@ -17,6 +17,7 @@ mod signing_request;
 use std::io;
 use std::path::PathBuf;
 
+use phalanx_common::{escape_line, shell_quote};
 use thiserror::Error;
 
 pub(super) use ca::self_signed;
@@ -27,6 +28,7 @@ pub use node_request::NodeCertRequest;
 pub use signing_request::SigningRequest;
 
 use crate::load::error::CertLoadError;
+use crate::load::input::FILE_LEN_MAX;
 use crate::verify::error::{NotCaReason, VerifyError};
 
 /// Error returned when a certificate can't be issued or written. No files are left behind.
@@ -54,7 +56,7 @@ pub enum IssueError {
     #[error(transparent)]
     Load(#[from] CertLoadError),
     /// A name isn't valid for use in a certificate.
-    #[error("`{name}` is not a valid {kind} for a certificate")]
+    #[error("`{}` is not a valid {kind} for a certificate", escape_line(.name))]
     Name {
         /// The name as given.
         name: String,
@@ -73,8 +75,10 @@ pub enum IssueError {
     },
     /// A certificate signing request asks for a different identity from the one being issued.
     #[error(
-        "{} requests the name `{asked}`, but the certificate would be issued to `{granted}`",
-        .file.display()
+        "{} requests the name `{}`, but the certificate would be issued to `{}`",
+        .file.display(),
+        escape_line(.asked),
+        escape_line(.granted)
     )]
     IdentityMismatch {
         /// The path to the request.
@@ -94,6 +98,12 @@ pub enum IssueError {
         /// The error that nodes would report.
         cause: Box<VerifyError>,
     },
+    /// A file would be too large for nodes to load.
+    #[error("{} would be larger than {FILE_LEN_MAX} bytes, which nodes cannot load", .file.display())]
+    TooLarge {
+        /// The path to the file.
+        file: PathBuf,
+    },
     /// A file or directory couldn't be written.
     #[error("cannot write {}: {cause}", .file.display())]
     Write {
@@ -112,14 +122,16 @@ impl IssueError {
         let remedy = match self {
             Self::BadRequest { .. } => "create a new request",
             Self::Exists { .. } => "move it or use another directory",
-            Self::IdentityMismatch { option, asked, .. } => {
-                &format!("correct the id, or confirm the name with {option} '{asked}'")
-            }
+            Self::IdentityMismatch { option, asked, .. } => &format!(
+                "correct the id, or confirm the name with {option} {}",
+                shell_quote(asked)
+            ),
             Self::NotCa { .. } => another_ca,
             Self::Refused { cause, .. } => match cause.remedy() {
                 Some(remedy) => &format!("{remedy}; alternatively, {another_ca}"),
                 None => another_ca,
             },
+            Self::TooLarge { .. } => "remove unneeded certificates from the CA file",
             Self::Write { .. } => "choose a directory that this user can write to",
             Self::Load(error) => return error.remedy(),
             Self::Generate(_) | Self::Name { .. } => return None,

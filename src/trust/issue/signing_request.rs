@@ -41,7 +41,7 @@ impl SigningRequest {
             file: file.to_owned(),
             detail,
         };
-        let der = decode_csr(input.bytes()).map_err(&bad)?;
+        let der = decode_csr(&input).map_err(&bad)?;
         let (_, parsed) = X509CertificationRequest::from_der(&der)
             .map_err(|_| bad("the signing request is missing or corrupt".to_owned()))?;
         let info = &parsed.certification_request_info;
@@ -99,7 +99,7 @@ impl SigningRequest {
                 return Err(IssueError::IdentityMismatch {
                     file: self.file.clone(),
                     option,
-                    asked: asked.unwrap_or_default().escape_debug().to_string(),
+                    asked: asked.unwrap_or_default().to_owned(),
                     granted: granted.unwrap_or("none").to_owned(),
                 });
             }
@@ -109,11 +109,11 @@ impl SigningRequest {
 }
 
 /// Extracts the first request in a file as DER.
-fn decode_csr(bytes: &[u8]) -> Result<Zeroizing<Vec<u8>>, String> {
-    if bytes.first() == Some(&SEQUENCE) {
-        return Ok(bytes.to_vec().into());
+fn decode_csr(input: &LoadedPem) -> Result<Zeroizing<Vec<u8>>, String> {
+    if input.bytes().first() == Some(&SEQUENCE) {
+        return Ok(input.bytes().to_vec().into());
     }
-    let blocks = pem::blocks(bytes).map_err(|error| error.to_string())?;
+    let blocks = pem::blocks(input.text().as_bytes()).map_err(|error| error.to_string())?;
     let found = blocks.iter().find(|block| LABELS.contains(&block.label));
     let block = found.ok_or("no CERTIFICATE REQUEST block found")?;
     block.decode().map_err(|error| error.to_string())

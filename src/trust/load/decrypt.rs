@@ -7,9 +7,12 @@
 //! are rejected with an error that shows how to convert the file. The cost of key derivation is
 //! capped.
 
-use p12_keystore::{Pkcs12Archive, error::Error as KeyStoreError};
+use std::panic::catch_unwind;
+
+use p12_keystore::{Pkcs12Archive, Pkcs12Limits, error::Error as KeyStoreError};
 use pkcs8::EncryptedPrivateKeyInfoRef;
-use pkcs8::pkcs5::pbes2::Kdf;
+use pkcs8::der::Decode;
+use pkcs8::pkcs5::pbes2::{Kdf, SCRYPT_OID, ScryptParams};
 use rustls::crypto::aws_lc_rs::sign::any_supported_type;
 use rustls::pki_types::PrivatePkcs8KeyDer;
 use zeroize::Zeroizing;
@@ -33,9 +36,7 @@ pub(crate) fn pkcs8(der: &[u8], passphrase: &str) -> Result<Zeroizing<Vec<u8>>, 
         .map_err(|_| unsupported("expected PBKDF2 or scrypt with AES-CBC or 3DES"))?;
     match encrypted.encryption_algorithm.pbes2() {
         None => return Err(unsupported("PBES1")),
-        Some(scheme) if is_costly(&scheme.kdf) => {
-            return Err(unsupported("key derivation would take too long"));
-        }
+        Some(scheme) if !is_within_limits(&scheme.kdf) => return Err(bad_derivation()),
         Some(_) => {}
     }
     match encrypted.decrypt(passphrase) {
@@ -45,7 +46,7 @@ pub(crate) fn pkcs8(der: &[u8], passphrase: &str) -> Result<Zeroizing<Vec<u8>>, 
         )) => Err(unsupported(&error.to_string())),
         // About one wrong passphrase in 256 passes the padding check and only fails when the key is
         // parsed.
-        Err(_) => Err(CertLoadErrorKind::WrongPassphrase),
+        Err(_) => Err(CertLoadErrorKind::WrongPassphrase { hint: None }),
     }
 }
 
@@ -60,8 +61,8 @@ pub(crate) fn pkcs8(der: &[u8], passphrase: &str) -> Result<Zeroizing<Vec<u8>>, 
 pub(crate) fn pkcs12(
     bytes: &[u8],
     passphrase: &str,
-) -> Result<Zeroizing<Vec<u8>>, CertLoadErrorKind> {
-    let archive = Pkcs12Archive::from_pkcs12(bytes, passphrase).map_err(key_store_error)?;
+) -> Result<Zeroizing<String>, CertLoadErrorKind> {
+    let archive = open_archive(bytes, passphrase)?;
     let key = match &archive.keys[..] {
         [bag] => bag.key.as_der(),
         [] => {
@@ -84,47 +85,77 @@ pub(crate) fn pkcs12(
         .collect();
     let key = pem::encode("PRIVATE KEY", key);
     Ok(Zeroizing::new(
-        [certificates.as_bytes(), key.as_bytes()].concat(),
+        [certificates.as_str(), key.as_str()].concat(),
     ))
 }
 
-fn key_store_error(error: KeyStoreError) -> CertLoadErrorKind {
+/// Decodes a key store, guarding against `pkcs5`, which panics if the scrypt cost is zero.
+fn open_archive(bytes: &[u8], passphrase: &str) -> Result<Pkcs12Archive, CertLoadErrorKind> {
+    if !scrypt_parameters(bytes).all(|params| is_within_limits(&Kdf::Scrypt(params))) {
+        return Err(bad_derivation());
+    }
+    // An encrypted section can contain an encrypted key, whose parameters we can't see.
+    let limits = Pkcs12Limits::default().max_kdf_cost(KEY_STORE_COST_MAX);
+    catch_unwind(|| Pkcs12Archive::from_pkcs12_with_limits(bytes, passphrase, &limits))
+        .map_err(|_| bad_derivation())?
+        .map_err(|error| key_store_error(error, passphrase))
+}
+
+/// Finds the parameters after each occurrence of scrypt's OID, however deeply it is nested.
+fn scrypt_parameters(der: &[u8]) -> impl Iterator<Item = ScryptParams> {
+    (0..der.len())
+        .filter_map(|start| der[start..].strip_prefix(SCRYPT_OID.as_bytes()))
+        .filter_map(|rest| Some(ScryptParams::from_der_partial(rest).ok()?.0))
+}
+
+fn key_store_error(error: KeyStoreError, passphrase: &str) -> CertLoadErrorKind {
     match error {
+        // PKCS#12 encodes its password as a BMPString, which has 16 bits per character.
+        KeyStoreError::DerError(_) if passphrase.chars().any(|it| it.len_utf16() > 1) => {
+            CertLoadErrorKind::UnsupportedPassphrase
+        }
         KeyStoreError::MacError(_) | KeyStoreError::Pkcs5Error(_) | KeyStoreError::UnpadError => {
-            CertLoadErrorKind::WrongPassphrase
+            CertLoadErrorKind::WrongPassphrase { hint: None }
         }
         KeyStoreError::UnsupportedEncryptionScheme | KeyStoreError::UnsupportedMacAlgorithm => {
             CertLoadErrorKind::UnsupportedEncryption {
                 form: error.to_string(),
             }
         }
-        KeyStoreError::InvalidParameters => CertLoadErrorKind::UnsupportedEncryption {
-            form: "key derivation is misconfigured or would take too long".to_owned(),
-        },
+        KeyStoreError::InvalidParameters => bad_derivation(),
         error => CertLoadErrorKind::UnsupportedKeyStore {
             cause: error.to_string(),
         },
     }
 }
 
-/// Returns whether the KDF parameters go beyond what any common tool uses. Deriving the key could
-/// then take seconds, or more memory than a node can spare.
-fn is_costly(kdf: &Kdf) -> bool {
+fn bad_derivation() -> CertLoadErrorKind {
+    CertLoadErrorKind::UnsupportedEncryption {
+        form: "key derivation is misconfigured or would take too long".to_owned(),
+    }
+}
+
+/// Returns whether the KDF parameters are valid and no more expensive than any common tool's.
+fn is_within_limits(kdf: &Kdf) -> bool {
     match kdf {
-        Kdf::Pbkdf2(params) => params.iteration_count > ITERATIONS_MAX,
+        Kdf::Pbkdf2(params) => params.iteration_count <= ITERATIONS_MAX,
         Kdf::Scrypt(params) => {
-            let size = u64::from(params.block_size);
-            let parallel = params.parallelization;
-            let memory = params
-                .cost_parameter
-                .saturating_mul(128)
-                .saturating_mul(size);
-            memory > SCRYPT_MEMORY_MAX || parallel > SCRYPT_PARALLEL_MAX
+            let blocks = (params.cost_parameter).saturating_mul(params.block_size.into());
+            params.cost_parameter.is_power_of_two()
+                && (1..=SCRYPT_BLOCKS_MAX).contains(&blocks)
+                && (1..=SCRYPT_PARALLEL_MAX).contains(&params.parallelization)
+                && blocks * u64::from(params.parallelization) <= SCRYPT_WORK_MAX
         }
-        _ => true,
+        _ => false,
     }
 }
 
 const ITERATIONS_MAX: u32 = 10_000_000;
-const SCRYPT_MEMORY_MAX: u64 = 256 << 20;
+/// The maximum N × r. Each block takes 128 bytes, so this is 256 MiB.
+const SCRYPT_BLOCKS_MAX: u64 = 1 << 21;
 const SCRYPT_PARALLEL_MAX: u16 = 16;
+/// The maximum N × r × p, which takes a second or two.
+const SCRYPT_WORK_MAX: u64 = 1 << 22;
+/// The budget for a whole key store, in PBKDF2 iterations. A scrypt block counts as three, so this
+/// also enforces [`SCRYPT_BLOCKS_MAX`].
+const KEY_STORE_COST_MAX: u64 = 3 * SCRYPT_BLOCKS_MAX;

@@ -8,7 +8,7 @@ pub(crate) fn pkcs8(_: &[u8], _: &str) -> Result<Zeroizing<Vec<u8>>, CertLoadErr
     Err(missing_feature())
 }
 
-pub(crate) fn pkcs12(_: &[u8], _: &str) -> Result<Zeroizing<Vec<u8>>, CertLoadErrorKind> {
+pub(crate) fn pkcs12(_: &[u8], _: &str) -> Result<Zeroizing<String>, CertLoadErrorKind> {
     Err(missing_feature())
 }
 

@@ -1,6 +1,8 @@
 //! Detects a file's actual format, to explain why it couldn't be loaded.
 
+use phalanx_common::decode_text;
 use x509_parser::asn1_rs::Tag;
+use zeroize::Zeroizing;
 
 use crate::x509::certificate::ParsedCertificate;
 use crate::x509::der::DerFields;
@@ -8,10 +10,11 @@ use crate::x509::pem;
 
 /// Describes what a file contains, for use when it lacks the expected PEM block or isn't PKCS#12.
 pub(crate) fn describe_format(bytes: &[u8]) -> String {
-    let blocks = pem::blocks(bytes).unwrap_or_default();
+    let text = Zeroizing::new(decode_text(bytes).text.into_owned());
+    let blocks = pem::blocks(text.as_bytes()).unwrap_or_default();
     let labels: Vec<&str> = blocks.iter().map(|block| block.label).collect();
     let format = match bytes {
-        _ if bytes.trim_ascii().is_empty() => "the file is empty",
+        _ if text.trim().is_empty() => "the file is empty",
         _ if labels.contains(&"X509 CRL") => "the file is a PEM CRL, and CRLs are not supported",
         _ if labels.contains(&"PKCS7") || labels.contains(&"PKCS #7 SIGNED DATA") => PKCS7_PEM,
         _ if !labels.is_empty() => {
@@ -23,11 +26,8 @@ pub(crate) fn describe_format(bytes: &[u8]) -> String {
         [0xfe, 0xed, 0xfe, 0xed, ..] | [0xce, 0xce, 0xce, 0xce, ..] => {
             "the file is a Java key store (JKS), which keytool can convert to PKCS#12"
         }
-        [0xfe, 0xff, ..] | [0xff, 0xfe, ..] => UTF16,
         [0, 1..=0x7f, 0, 1..=0x7f, ..] | [1..=0x7f, 0, 1..=0x7f, 0, ..] => UTF16,
-        _ if is_inline_pem_or_der(&String::from_utf8_lossy(bytes)) => {
-            "the file is base64-encoded and must be decoded first"
-        }
+        _ if is_inline_pem_or_der(&text) => "the file is base64-encoded and must be decoded first",
         _ => DerFormat::detect(bytes).map_or("the file has no BEGIN line", DerFormat::description),
     };
     format.to_owned()
@@ -107,4 +107,4 @@ pub fn is_inline_pem_or_der(text: &str) -> bool {
 
 pub(crate) const PKCS7_PEM: &str = "the file is a PKCS#7 bundle, which `openssl pkcs7 -print_certs \
     -in chain.p7b -out chain.pem` can convert";
-const UTF16: &str = "the file is UTF-16 text, as written by some Windows programs";
+const UTF16: &str = "the file is UTF-16 without a byte order mark, so save it as UTF-8";

@@ -4,12 +4,14 @@ use std::fs::{File, Metadata};
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
+use phalanx_common::{decode_text, escape_line};
 use rustls::pki_types::CertificateDer;
 use zeroize::Zeroizing;
 
 use super::decrypt;
 use super::error::{CertLoadError, CertLoadErrorKind, CertSource};
 use super::format;
+use super::password::Password;
 use crate::x509::certificate::ParsedCertificate;
 use crate::x509::pem::{self, PemBlock};
 
@@ -20,8 +22,10 @@ pub(crate) struct LoadedPem {
     file: Option<PathBuf>,
     /// The file's Unix permissions, if available.
     mode: Option<u32>,
-    /// PEM data, possibly surrounded by other text.
+    /// The contents as they were read.
     bytes: Zeroizing<Vec<u8>>,
+    /// The contents as text, which is meaningless if they are binary.
+    text: Zeroizing<String>,
 }
 
 impl LoadedPem {
@@ -31,6 +35,7 @@ impl LoadedPem {
             file: None,
             mode: None,
             bytes: Zeroizing::new(bytes.to_vec()),
+            text: unescape_newlines(Zeroizing::new(decode_text(bytes).text.into_owned())),
         }
     }
 
@@ -39,10 +44,11 @@ impl LoadedPem {
     pub(crate) fn from_text(cert_source: CertSource, text: &str) -> Result<Self, CertLoadError> {
         let mut bytes = Zeroizing::new(text.as_bytes().to_vec());
         for _ in 0..=ENCODED_TIMES_MAX {
-            if str::from_utf8(&bytes).is_ok_and(|text| text.contains("-----BEGIN")) {
-                return Ok(Self::from_bytes(cert_source, &unescape_newlines(bytes)));
+            let input = Self::from_bytes(cert_source, &bytes);
+            if input.text.contains("-----BEGIN") {
+                return Ok(input);
             }
-            match pem::decode_base64(&bytes) {
+            match pem::decode_base64(input.text.as_bytes()) {
                 Some(decoded) => bytes = decoded,
                 None => break,
             }
@@ -63,10 +69,9 @@ impl LoadedPem {
         let file = std::path::absolute(file).unwrap_or_else(|_| file.to_owned());
         match read_bounded(&file) {
             Ok((bytes, mode)) => Ok(Self {
-                cert_source,
                 file: Some(file),
                 mode,
-                bytes: unescape_newlines(bytes),
+                ..Self::from_bytes(cert_source, &bytes)
             }),
             Err(error) => {
                 let kind = match error.kind() {
@@ -85,19 +90,23 @@ impl LoadedPem {
     }
 
     /// Decrypts a PKCS#12 key store, converting its certificates and key to PEM.
-    pub(crate) fn open_store(self, passphrase: &str) -> Result<Self, CertLoadError> {
+    pub(crate) fn open_store(self, password: &Password) -> Result<Self, CertLoadError> {
         if !format::is_pkcs12(&self.bytes) {
             let found = format::describe_format(&self.bytes);
             return Err(self.error(CertLoadErrorKind::BadKeyStore { found }));
         }
-        match decrypt::pkcs12(&self.bytes, passphrase) {
-            Ok(bytes) => Ok(Self { bytes, ..self }),
+        match password.unlock(|password| decrypt::pkcs12(&self.bytes, password)) {
+            Ok(text) => Ok(Self { text, ..self }),
             Err(kind) => Err(self.error(kind)),
         }
     }
 
     pub(crate) fn bytes(&self) -> &[u8] {
         &self.bytes
+    }
+
+    pub(crate) fn text(&self) -> &str {
+        &self.text
     }
 
     /// Returns the file's mode if it is writable by anyone but the owner, or world-readable.
@@ -113,7 +122,7 @@ impl LoadedPem {
     pub(crate) fn name(&self) -> String {
         self.file.as_ref().map_or_else(
             || format!("the {}", self.cert_source),
-            |file| file.display().to_string(),
+            |file| escape_line(&file.to_string_lossy()),
         )
     }
 
@@ -126,7 +135,7 @@ impl LoadedPem {
     }
 
     pub(crate) fn blocks(&self) -> Result<Vec<PemBlock<'_>>, CertLoadError> {
-        pem::blocks(self.bytes()).map_err(|problem| self.error(problem))
+        pem::blocks(self.text.as_bytes()).map_err(|problem| self.error(problem))
     }
 
     /// Parses the input's certificates, failing if there are none.
@@ -149,7 +158,10 @@ impl LoadedPem {
         block: &PemBlock<'_>,
         position: usize,
     ) -> Result<ParsedCertificate, CertLoadError> {
-        let der = block.decode().map_err(|problem| self.error(problem))?;
+        let der = block
+            .check_not_commented_out()
+            .and_then(|()| block.decode());
+        let der = der.map_err(|problem| self.error(problem))?;
         let read = if block.may_have_trailer() {
             ParsedCertificate::from_der_with_trailer(&der)
         } else {
@@ -170,7 +182,8 @@ impl LoadedPem {
     }
 }
 
-/// Reads all certificates from a PEM file, in order.
+/// Reads the certificates from a PEM file in order, skipping any that are disabled by their trust
+/// settings.
 ///
 /// # Errors
 ///
@@ -181,7 +194,7 @@ pub fn read_certificates(file: &Path) -> Result<Vec<CertificateDer<'static>>, Ce
     ders_of(&input)
 }
 
-/// Parses all certificates in `pem`, in order.
+/// Like [`read_certificates`], but takes the file's contents.
 ///
 /// # Errors
 ///
@@ -192,30 +205,31 @@ pub fn certificates_from_pem(pem: &[u8]) -> Result<Vec<CertificateDer<'static>>,
 
 fn ders_of(input: &LoadedPem) -> Result<Vec<CertificateDer<'static>>, CertLoadError> {
     let certificates = input.certificates()?;
-    Ok(certificates
-        .iter()
+    let enabled: Vec<_> = (certificates.iter())
+        .filter(|certificate| certificate.trust_settings().allows_nodes())
         .map(|certificate| certificate.der().clone())
-        .collect())
+        .collect();
+    if enabled.is_empty() {
+        let found = "every certificate is disabled by its OpenSSL trust settings".to_owned();
+        return Err(input.error(CertLoadErrorKind::NoCertificate { found }));
+    }
+    Ok(enabled)
 }
 
 /// Replaces JSON-style `\n` escapes with real newlines.
-fn unescape_newlines(bytes: Zeroizing<Vec<u8>>) -> Zeroizing<Vec<u8>> {
-    if !bytes.windows(6).any(|window| window == br"-----\") {
-        return bytes;
+fn unescape_newlines(escaped: Zeroizing<String>) -> Zeroizing<String> {
+    if !escaped.contains(r"-----\") {
+        return escaped;
     }
     // Backslashes never occur in valid PEM. Preallocate, since reallocating would leave a copy of
     // the key in memory.
-    let mut text = Zeroizing::new(Vec::with_capacity(bytes.len()));
-    let mut rest = &bytes[..];
-    while let Some((byte, after)) = rest.split_first() {
-        rest = after;
-        match (byte, after) {
-            (b'\\', [b'n', after @ ..]) => {
-                text.push(b'\n');
-                rest = after;
-            }
-            (b'\\', [b'r', after @ ..]) => rest = after,
-            _ => text.push(*byte),
+    let mut text = Zeroizing::new(String::with_capacity(escaped.len()));
+    let mut characters = escaped.chars().peekable();
+    while let Some(character) = characters.next() {
+        match characters.next_if(|next| character == '\\' && matches!(next, 'n' | 'r')) {
+            Some('n') => text.push('\n'),
+            Some(_) => {}
+            None => text.push(character),
         }
     }
     text
@@ -248,7 +262,7 @@ const fn mode(_: &Metadata) -> Option<u32> {
 }
 
 /// The maximum file size. For comparison, a typical system root bundle is about 250 kB.
-const FILE_LEN_MAX: u64 = 8 << 20;
+pub(crate) const FILE_LEN_MAX: u64 = 8 << 20;
 /// How many layers of base64 are decoded. Kubernetes encodes values that the user may have encoded
 /// already.
 const ENCODED_TIMES_MAX: usize = 2;

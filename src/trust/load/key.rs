@@ -17,7 +17,7 @@ use super::decrypt;
 use super::error::{CertLoadError, CertLoadErrorKind};
 use super::format;
 use super::input::LoadedPem;
-use super::secret::Secret;
+use super::password::Password;
 use crate::x509::der::DerFields;
 use crate::x509::pem::PemBlock;
 use crate::x509::signature::{CURVES, EC, ED25519, EXPLICIT_CURVE, RSA, RSA_BITS, name_of};
@@ -33,7 +33,7 @@ type DecryptedKey = Zeroizing<PrivateKeyDer<'static>>;
 /// handshakes.
 pub(crate) fn load(
     input: &LoadedPem,
-    passphrase: Option<&Secret>,
+    passphrase: Option<&Password>,
 ) -> Result<Arc<dyn SigningKey>, CertLoadError> {
     let key = read(input, passphrase)?;
     parse(input, &key)
@@ -46,7 +46,7 @@ pub(crate) fn load(
 /// Fails unless there is exactly one key and the passphrase is correct.
 pub(crate) fn read(
     input: &LoadedPem,
-    passphrase: Option<&Secret>,
+    passphrase: Option<&Password>,
 ) -> Result<DecryptedKey, CertLoadError> {
     let blocks = input.blocks()?;
     let keys: Vec<&PemBlock<'_>> = blocks
@@ -77,7 +77,7 @@ pub(crate) fn read(
         "ENCRYPTED PRIVATE KEY" => {
             let passphrase =
                 passphrase.ok_or_else(|| input.error(CertLoadErrorKind::EncryptedKey))?;
-            let decrypted = decrypt::pkcs8(&der, passphrase.expose());
+            let decrypted = passphrase.unlock(|text| decrypt::pkcs8(&der, text));
             pkcs8(decrypted.map_err(|problem| input.error(problem))?)
         }
         label => return Err(unsupported(input, label.to_owned())),

@@ -10,4 +10,7 @@ pub(crate) mod error;
 pub(crate) mod format;
 pub(crate) mod input;
 pub(crate) mod key;
+pub(crate) mod password;
 pub(crate) mod secret;
+#[cfg(feature = "system-roots")]
+pub(crate) mod system_store;

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use super::options::Passphrase;
 use crate::load::error::{CertLoadError, CertSource};
 use crate::load::input::LoadedPem;
+use crate::load::password::Password;
 use crate::load::secret::Secret;
 
 /// A node's certificate chain and private key.
@@ -105,11 +106,11 @@ impl Credentials {
             } => CredentialPems {
                 chain: chain.read(CertSource::CertificateChain)?,
                 key: key.read(CertSource::PrivateKey)?,
-                passphrase: passphrase.as_ref().map(Passphrase::secret).transpose()?,
+                passphrase: passphrase.as_ref().map(Passphrase::read).transpose()?,
             },
             Format::Pkcs12 { file, password } => {
-                let store = LoadedPem::read(CertSource::KeyStore, file)?
-                    .open_store(password.secret()?.expose())?;
+                let store =
+                    LoadedPem::read(CertSource::KeyStore, file)?.open_store(&password.read()?)?;
                 CredentialPems {
                     chain: store.clone(),
                     key: store,
@@ -179,5 +180,5 @@ impl PemSource {
 pub(crate) struct CredentialPems {
     pub(crate) chain: LoadedPem,
     pub(crate) key: LoadedPem,
-    pub(crate) passphrase: Option<Secret>,
+    pub(crate) passphrase: Option<Password>,
 }

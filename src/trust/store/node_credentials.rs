@@ -12,7 +12,7 @@ use rustls::sign::{CertifiedKey, SigningKey};
 use crate::load::error::{CertLoadError, CertLoadErrorKind};
 use crate::load::input::LoadedPem;
 use crate::load::key;
-use crate::load::secret::Secret;
+use crate::load::password::Password;
 use crate::verify::error::VerifyError;
 use crate::verify::path::check_end_entity;
 use crate::verify::truststore::is_self_signed;
@@ -46,7 +46,7 @@ impl NodeCredentials {
     pub(crate) fn read(
         chain: &LoadedPem,
         key: &LoadedPem,
-        passphrase: Option<&Secret>,
+        passphrase: Option<&Password>,
         now: Timestamp,
     ) -> Result<(Self, Vec<ParsedCertificate>), CertLoadError> {
         let (certificates, key) = read_pair(chain, key, passphrase)?;
@@ -112,7 +112,7 @@ impl fmt::Debug for NodeCredentials {
 pub(crate) fn read_pair(
     chain: &LoadedPem,
     key: &LoadedPem,
-    passphrase: Option<&Secret>,
+    passphrase: Option<&Password>,
 ) -> Result<(Vec<ParsedCertificate>, Arc<dyn SigningKey>), CertLoadError> {
     let certificates = chain.certificates()?;
     let signer = key::load(key, passphrase)?;
@@ -182,4 +182,4 @@ pub(crate) fn leaf_and_intermediates(chain: &[ParsedCertificate]) -> Vec<Certifi
 }
 
 /// The maximum number of certificates in a signed identity.
-const PRESENTED_MAX: usize = 16;
+pub(super) const PRESENTED_MAX: usize = 16;

@@ -5,11 +5,15 @@
 
 use std::path::PathBuf;
 
+use rustls::pki_types::CertificateDer;
+
 use super::lint::own_path;
 use super::node_credentials::{NodeCredentials, leaf_and_intermediates};
 use super::warning::TlsWarning;
 use crate::load::error::{CertLoadError, CertLoadErrorKind, CertSource};
 use crate::load::input::LoadedPem;
+#[cfg(feature = "system-roots")]
+use crate::load::system_store;
 use crate::verify::anchor_origin::AnchorOrigin;
 use crate::verify::truststore::{
     TrustedCertificate, Truststore, check_anchor_ca, check_v3_ca, is_self_signed,
@@ -171,14 +175,12 @@ fn load_native_roots() -> Result<Vec<ParsedCertificate>, CertLoadErrorKind> {
 /// Loads the system's CAs, skipping any that can't be parsed.
 #[cfg(feature = "system-roots")]
 fn load_native_roots() -> Result<Vec<ParsedCertificate>, CertLoadErrorKind> {
-    let found = rustls_native_certs::load_native_certs();
+    let (found, errors) = system_store::read();
     let certificates: Vec<_> = found
-        .certs
         .iter()
         .filter_map(|der| ParsedCertificate::from_der(der).ok())
         .collect();
     if certificates.is_empty() {
-        let errors: Vec<String> = found.errors.iter().map(ToString::to_string).collect();
         let detail = if errors.is_empty() {
             "the store is empty".to_owned()
         } else {
@@ -187,6 +189,15 @@ fn load_native_roots() -> Result<Vec<ParsedCertificate>, CertLoadErrorKind> {
         return Err(CertLoadErrorKind::NoSystemRoots { detail });
     }
     Ok(certificates)
+}
+
+/// Returns the system's root certificates, for use by a TLS client.
+///
+/// # Errors
+///
+/// Returns a [`CertLoadError`] if none can be loaded.
+pub fn read_system_roots() -> Result<Vec<CertificateDer<'static>>, CertLoadError> {
+    Ok(read_store()?.iter().map(|it| it.der().clone()).collect())
 }
 
 /// The maximum number of CAs named in a warning.

@@ -7,6 +7,7 @@ use thiserror::Error;
 use crate::load::error::{PERMISSIONS_HINT, own_certificate_remedy};
 use crate::verify::anchor_origin::AnchorOrigin;
 use crate::verify::error::VerifyError;
+use crate::x509::certificate::ParsedCertificate;
 use phalanx_common::{Timestamp, UtcDateTime};
 
 /// A non-fatal certificate problem that the operator should know about.
@@ -48,6 +49,20 @@ pub enum TlsWarning {
         origin: AnchorOrigin,
         /// The constrained CA that issued it.
         issuer: String,
+    },
+    /// Listed certificates are disabled by their OpenSSL trust settings.
+    #[error(
+        "not trusting {subject}{}, as required by the OpenSSL trust settings in the {origin}. Run \
+         `openssl x509 -clrreject -clrtrust` on any certificate that should be trusted",
+        AndMoreSuffix(*.more)
+    )]
+    Disabled {
+        /// The first disabled certificate's subject.
+        subject: String,
+        /// Where that certificate was loaded from.
+        origin: AnchorOrigin,
+        /// How many more are disabled.
+        more: usize,
     },
     /// Other users can read or modify the private key file.
     #[error(
@@ -94,28 +109,6 @@ pub enum TlsWarning {
     UnescapedDot {
         /// The regular expression as configured.
         pattern: String,
-    },
-    /// The revocation file contains neither entries nor comments.
-    #[error(
-        "{file} is empty, so nothing is revoked. Restore its entries, or add a `#` comment if it \
-         shouldn't have any"
-    )]
-    NothingRevoked {
-        /// The path to the revocation file.
-        file: String,
-    },
-    /// A listed CA escapes its issuer's revocation, since paths end at the first listed CA.
-    #[error(
-        "{issuer} is revoked, but the CA {subject} below it is still trusted because it is listed \
-         in the {origin}. Revoke that CA as well"
-    )]
-    RevocationBypassed {
-        /// The listed CA's subject.
-        subject: String,
-        /// Where the listed CA was loaded from.
-        origin: AnchorOrigin,
-        /// The revoked CA that issued it.
-        issuer: String,
     },
     /// The node's certificate, or a CA above it, has been revoked.
     #[error(
@@ -179,6 +172,19 @@ pub enum TlsWarning {
 }
 
 impl TlsWarning {
+    /// Summarises the disabled certificates in one warning, since a distribution's bundle can
+    /// contain dozens.
+    pub(crate) fn from_disabled<'a>(
+        mut disabled: impl Iterator<Item = (&'a ParsedCertificate, AnchorOrigin)>,
+    ) -> Option<Self> {
+        let (first, origin) = disabled.next()?;
+        Some(Self::Disabled {
+            subject: first.subject().to_string(),
+            origin,
+            more: disabled.count(),
+        })
+    }
+
     /// Describes why peers would refuse the node's own certificate.
     pub(crate) fn from_refusal(cause: VerifyError) -> Self {
         match cause {
@@ -198,11 +204,11 @@ impl TlsWarning {
         matches!(
             self,
             Self::ConstraintsBypassed { .. }
+                | Self::Disabled { .. }
                 | Self::OwnCertificateIsCa { .. }
                 | Self::OwnCertificateRefused { .. }
                 | Self::OwnIssuerNotListed { .. }
                 | Self::PubliclySignedAnchors { .. }
-                | Self::RevocationBypassed { .. }
                 | Self::SystemRootsUsed { .. }
         )
     }

@@ -266,3 +266,65 @@ fn ber_key_store_error_gives_conversion_command() {
         "{error}"
     );
 }
+
+#[test]
+fn pem_files_may_be_utf16() {
+    let (chain, key) = own();
+    let file = tempfile::NamedTempFile::new().unwrap();
+    for bytes in encodings(&(chain + &key).replace('\n', "\r\n")) {
+        fs::write(&file, &bytes).unwrap();
+        let encoded = pem::encode_base64(&bytes);
+        for credentials in [
+            Credentials::files(file.path(), file.path()),
+            Credentials::pem(encoded.as_str(), encoded.as_str()),
+        ] {
+            let (context, _) = TlsContext::load(&TlsInputs::new(credentials), NOW).unwrap();
+            assert_eq!(context.subject(), "CN=own");
+        }
+    }
+}
+
+#[test]
+fn certificate_in_another_encoding_is_never_skipped() {
+    let [utf8, _, little, big] = encodings(&own().0);
+    for parts in [[&utf8, &little], [&little, &utf8], [&big, &utf8]] {
+        let error = certificates_from_pem(&parts.map(Vec::as_slice).concat()).unwrap_err();
+        assert!(error.to_string().contains("mixes UTF-8"), "{error}");
+    }
+    let both = certificates_from_pem(&[&little[..], &little].concat());
+    assert_eq!(both.unwrap().len(), 2);
+}
+
+#[test]
+fn commented_out_certificate_is_error() {
+    let (chain, _) = own();
+    for marker in ["#", "  # ", "// ", ";", "<!-- "] {
+        for disabled in [
+            format!("{marker}{chain}"),
+            format!("{marker}{}", chain.replace('\n', " ")),
+            chain
+                .lines()
+                .map(|line| format!("{marker}{line}\n"))
+                .collect(),
+        ] {
+            let error = certificates_from_pem(format!("{chain}{disabled}").as_bytes());
+            let error = error.unwrap_err().to_string();
+            assert!(error.contains("commented out"), "{disabled}: {error}");
+        }
+    }
+    let titled = certificates_from_pem(format!("# a title\n{chain}").as_bytes());
+    assert_eq!(titled.unwrap().len(), 1);
+}
+
+#[test]
+fn error_keeps_file_name_as_text() {
+    let form = String::new();
+    let error = CertLoadError {
+        cert_source: CertSource::PrivateKey,
+        file: Some("/Zoë's\nkey".into()),
+        kind: CertLoadErrorKind::UnsupportedEncryption { form },
+    };
+    assert!(error.to_string().contains(r"/Zoë's\nkey"), "{error}");
+    let remedy = error.remedy().unwrap();
+    assert!(remedy.contains(r"-in $'/Zo\xc3\xab\'s\nkey' "), "{remedy}");
+}

@@ -11,6 +11,8 @@ use cert_builder::*;
 
 pub(crate) mod cert_builder;
 mod cert_sources;
+#[cfg(feature = "pkcs12")]
+mod encrypted_keys;
 mod exceptions;
 mod handshake;
 mod identity;
@@ -21,6 +23,7 @@ mod revocation;
 mod signed_identity;
 mod system_roots;
 mod unsupported;
+mod withdrawal;
 mod x509_limbo;
 
 fn verify_chain(
@@ -47,6 +50,17 @@ fn assert_refused(
     let error = verify_chain(verifier, chain, PeerRole::Server).unwrap_err();
     assert_eq!(error.reason(), reason, "{error}");
     error
+}
+
+/// Returns `text` in each encoding that a file may use.
+fn encodings(text: &str) -> [Vec<u8>; 4] {
+    let marked = format!("\u{feff}{text}");
+    [
+        text.as_bytes().to_vec(),
+        marked.as_bytes().to_vec(),
+        marked.encode_utf16().flat_map(u16::to_le_bytes).collect(),
+        marked.encode_utf16().flat_map(u16::to_be_bytes).collect(),
+    ]
 }
 
 /// A CA, and the certificate it issued to the verifying node.

@@ -137,12 +137,54 @@ fn list_without_entries_is_in_use() {
 }
 
 #[test]
-fn only_blank_revocation_file_causes_warning() {
+fn blank_revocation_file_is_refused() {
     let node = RevocationFixture::new();
-    for (file, is_blank) in [("", true), (" \n", true), ("# nobody yet\n", false)] {
-        let (_, warnings) = node.load(file).unwrap();
-        let is_named = |warning| matches!(warning, TlsWarning::NothingRevoked { .. });
-        assert_eq!(warnings.into_iter().any(is_named), is_blank, "{file:?}");
+    for file in [&b""[..], b" \n", b"\xef\xbb\xbf\r\n", b"\xff\xfe\r\0\n\0"] {
+        let error = node.load(file).unwrap_err();
+        assert_eq!(error.reason(), "blank-revocations", "{file:?}");
+    }
+    let (context, _) = node.load("#").unwrap();
+    fs::write(node.directory.path().join("revoked"), "").unwrap();
+    let error = context.revocations().clone().reload().unwrap_err();
+    assert_eq!(error.reason(), "blank-revocations");
+}
+
+#[test]
+fn appended_entry_matches_file_encoding() {
+    let node = RevocationFixture::new();
+    let file = node.directory.path().join("revoked");
+    let (first, second) = (node.issue(), node.issue());
+    let text = format!("# Zoë\r\n\u{feff}{}", key_of(&first));
+    for bytes in encodings(&text) {
+        fs::write(&file, bytes).unwrap();
+        RevocationList::append(&file, &key_of(&second).to_string()).unwrap();
+        let (context, _) = node.load_as_is().unwrap();
+        assert_refused(&context, &[&first], "revoked");
+        assert_refused(&context, &[&second], "revoked");
+    }
+}
+
+#[test]
+fn utf16_entry_after_utf8_comment_is_not_ignored() {
+    let node = RevocationFixture::new();
+    let entry = key_of(&node.issue()).to_string();
+    let entry = entry.encode_utf16().flat_map(u16::to_le_bytes);
+    let error = node.load(Vec::from_iter("# none".bytes().chain(entry)));
+    assert!(error.unwrap_err().to_string().contains("UTF-16"));
+}
+
+#[test]
+fn append_never_produces_unloadable_file() {
+    let node = RevocationFixture::new();
+    let file = node.directory.path().join("revoked");
+    let entry = key_of(&node.issue()).to_string();
+    let almost_full = "#".repeat(load::input::FILE_LEN_MAX as usize - entry.len());
+    let key = node.cluster.own_key.pem();
+    for (text, reason) in [(almost_full, "revocations-full"), (key, "bad-revocation")] {
+        fs::write(&file, &text).unwrap();
+        let error = RevocationList::append(&file, &entry).unwrap_err();
+        assert_eq!(error.reason(), reason);
+        assert!(fs::read_to_string(&file).unwrap() == text);
     }
 }
 
@@ -154,13 +196,13 @@ fn key_stays_revoked_until_commented_out() {
     let leaked = node.issue();
     let certificate = ParsedCertificate::from_der(&leaked).unwrap();
     let file = node.directory.path().join("revoked");
-    fs::write(&file, "").unwrap();
+    fs::write(&file, "#").unwrap();
     let mut list = RevocationList::load(Some(&file)).unwrap();
     for (text, is_revoked, problem) in [
         ("KEY", true, None),
         ("", true, MISSING),
         ("# KEY", false, None),
-        ("", false, None),
+        ("#", false, None),
         // The key is revoked again below the old comment, which doesn't count a second time.
         ("# KEY\nKEY", true, None),
         ("# KEY\n", true, MISSING),
@@ -240,8 +282,8 @@ fn validity_period_hides_no_revoked_or_removed_ca() {
     const PAST: &str = "251231235959Z";
     const FUTURE: &str = "260101000001Z";
     let node = RevocationFixture::new();
-    let (other_root, _) = RevocationFixture::new().load("").unwrap();
-    let (unrevoked, _) = node.load("").unwrap();
+    let (other_root, _) = RevocationFixture::new().load("#").unwrap();
+    let (unrevoked, _) = node.load("#").unwrap();
     let ca_key = TestKey::new();
     let (ca, leaf) = (
         || CertBuilder::ca("team", "root"),
@@ -296,21 +338,4 @@ fn date_error_on_one_path_hides_no_revocation_on_another() {
             }
         }
     }
-}
-
-#[test]
-fn listed_ca_below_revoked_root_warns() {
-    let node = RevocationFixture::new();
-    let old = TestPki::new(&CertBuilder::ca("old", "old"));
-    let int = CertBuilder::ca("int", "old").sign(&TestKey::new(), &old.root_key);
-    let chain = chain_file(&[&node.cluster.own, &node.cluster.root, &int, &old.root]);
-    fs::write(node.directory.path().join("own.pem"), chain).unwrap();
-    let expected = TlsWarning::RevocationBypassed {
-        subject: "CN=int".to_owned(),
-        origin: AnchorOrigin::ChainFile,
-        issuer: "CN=old".to_owned(),
-    };
-    let (root, int) = (key_of(&old.root), key_of(&int));
-    assert_eq!(node.load(root.to_string()).unwrap().1, [expected]);
-    assert_eq!(node.load(format!("{root}\n{int}")).unwrap().1, []);
 }

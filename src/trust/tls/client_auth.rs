@@ -5,6 +5,7 @@
 //! chain they present themselves. Verification follows the standard rustls rules (RFC 5280, RFC
 //! 8446 §4.4.2), so version 1 certificates are refused.
 
+use std::error::Error;
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
@@ -20,19 +21,23 @@ use rustls::{
 
 use crate::load::error::{CertLoadError, CertLoadErrorKind, CertSource};
 use crate::load::input::LoadedPem;
+use crate::store::warning::TlsWarning;
+use crate::verify::anchor_origin::AnchorOrigin;
 use crate::verify::revocation::RevocationList;
+use crate::verify::withdrawal::{self, Withdrawn};
 use crate::x509::certificate::ParsedCertificate;
-use crate::x509::signature::{provider, verify_issued};
+use crate::x509::peer_role::PeerRole;
+use crate::x509::signature::provider;
 
 /// Verifies client certificates, refusing those that are revoked or publicly trusted.
 #[derive(Debug)]
 pub struct ClientVerifier {
+    /// Trusts every listed CA.
     inner: Arc<dyn ClientCertVerifier>,
+    /// Trusts the listed CAs that haven't been withdrawn, if there are any.
+    remaining: Option<Arc<dyn ClientCertVerifier>>,
     cas: Vec<ParsedCertificate>,
-    revocations: RevocationList,
-    /// The listed CAs that have been revoked, directly or through a listed CA above them. Clients
-    /// needn't send these certificates.
-    revoked_cas: Vec<ParsedCertificate>,
+    withdrawn: Withdrawn,
 }
 
 impl ClientVerifier {
@@ -44,53 +49,64 @@ impl ClientVerifier {
     /// Returns a [`CertLoadError`] if the file doesn't contain a usable CA.
     pub fn load(file: &Path, is_required: bool) -> Result<Self, CertLoadError> {
         let input = LoadedPem::read(CertSource::TrustedCertificates, file)?;
-        let unusable = |detail: String| {
+        let cas = input.certificates()?;
+        let inner = webpki_verifier(&cas, is_required).map_err(|detail| {
             input.error(CertLoadErrorKind::NoCertificate {
                 found: format!("the file contains no usable CA ({detail})"),
             })
-        };
-        let cas = input.certificates()?;
-        let mut roots = RootCertStore::empty();
-        for ca in &cas {
-            let added = roots.add(ca.der().clone());
-            added.map_err(|error| unusable(error.to_string()))?;
-        }
-        let mut builder = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider());
-        if !is_required {
-            builder = builder.allow_unauthenticated();
-        }
-        Ok(Self {
-            inner: builder
-                .build()
-                .map_err(|error| unusable(error.to_string()))?,
+        })?;
+        Ok(Self::new(inner, cas, RevocationList::default()))
+    }
+
+    fn new(
+        inner: Arc<dyn ClientCertVerifier>,
+        cas: Vec<ParsedCertificate>,
+        revocations: RevocationList,
+    ) -> Self {
+        let disabled = cas.iter().filter(|ca| is_disabled(ca));
+        let withdrawn = Withdrawn::new(revocations, disabled);
+        let listed: Vec<_> = cas.iter().collect();
+        let verdicts = withdrawal::verdicts(&listed, &withdrawn);
+        let remaining = cas.iter().zip(verdicts).filter(|(_, it)| it.is_ok());
+        Self {
+            remaining: webpki_verifier(remaining.map(|(ca, _)| ca), true).ok(),
+            inner,
             cas,
-            revocations: RevocationList::default(),
-            revoked_cas: Vec::new(),
-        })
+            withdrawn,
+        }
     }
 
     /// Returns a copy of this verifier that refuses the keys in `revocations`.
     #[must_use]
     pub fn with_revocations(&self, revocations: RevocationList) -> Self {
-        let mut verifier = Self {
-            inner: Arc::clone(&self.inner),
-            cas: self.cas.clone(),
-            revocations,
-            revoked_cas: Vec::new(),
-        };
-        let mut cas = self.cas.clone();
-        while let Some(index) = cas.iter().position(|ca| verifier.is_revoked(ca)) {
-            verifier.revoked_cas.push(cas.swap_remove(index));
-        }
-        verifier
+        Self::new(Arc::clone(&self.inner), self.cas.clone(), revocations)
     }
 
-    fn is_revoked(&self, certificate: &ParsedCertificate) -> bool {
-        let is_issuer = |ca: &ParsedCertificate| {
-            ca.subject() == certificate.issuer() && verify_issued(certificate, ca).is_ok()
-        };
-        self.revocations.check(certificate).is_err() || self.revoked_cas.iter().any(is_issuer)
+    /// Returns a warning if any listed CAs are disabled by their trust settings.
+    #[must_use]
+    pub fn warning(&self) -> Option<TlsWarning> {
+        let disabled = self.cas.iter().filter(|ca| is_disabled(ca));
+        TlsWarning::from_disabled(disabled.map(|ca| (ca, AnchorOrigin::TrustedCertificates)))
     }
+}
+
+fn is_disabled(ca: &ParsedCertificate) -> bool {
+    !ca.trust_settings().allows(PeerRole::Client)
+}
+
+fn webpki_verifier<'a>(
+    cas: impl IntoIterator<Item = &'a ParsedCertificate>,
+    is_required: bool,
+) -> Result<Arc<dyn ClientCertVerifier>, Box<dyn Error>> {
+    let mut roots = RootCertStore::empty();
+    for ca in cas {
+        roots.add(ca.der().clone())?;
+    }
+    let mut builder = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider());
+    if !is_required {
+        builder = builder.allow_unauthenticated();
+    }
+    Ok(builder.build()?)
 }
 
 impl ClientCertVerifier for ClientVerifier {
@@ -118,17 +134,23 @@ impl ClientCertVerifier for ClientVerifier {
         {
             return Err(CertificateError::ApplicationVerificationFailure.into());
         }
-        let verified = self
-            .inner
+        // Verify against every listed CA first, so that a failure below can only be a withdrawal.
+        self.inner
             .verify_client_cert(end_entity, intermediates, now)?;
+        let mut usable = Vec::new();
         for der in [end_entity].into_iter().chain(intermediates) {
             let certificate =
                 ParsedCertificate::from_der(der).map_err(|_| CertificateError::BadEncoding)?;
-            if self.is_revoked(&certificate) {
-                return Err(CertificateError::Revoked.into());
+            if self.withdrawn.check(&certificate).is_ok() {
+                usable.push(der.clone());
             }
         }
-        Ok(verified)
+        match (&self.remaining, usable.split_first()) {
+            (Some(remaining), Some((first, intermediates))) if first == end_entity => remaining
+                .verify_client_cert(end_entity, intermediates, now)
+                .map_err(|_| CertificateError::Revoked.into()),
+            _ => Err(CertificateError::Revoked.into()),
+        }
     }
 
     fn verify_tls12_signature(
@@ -228,8 +250,8 @@ fn describe_certificate_error(cause: &CertificateError) -> (&'static str, &'stat
             "reissue it with the clientAuth extended key usage",
         ),
         (CertificateError::Revoked, _) => (
-            "the client certificate or its CA is revoked",
-            "issue a certificate with a new key, from a CA that is not revoked",
+            "the client certificate or its CA is revoked or disabled",
+            "issue a certificate with a new key, from a CA that is still trusted",
         ),
         (CertificateError::ApplicationVerificationFailure, _) => (
             "the client certificate comes from a public CA, which issues certificates to anyone",

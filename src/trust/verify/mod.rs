@@ -10,3 +10,4 @@ pub(crate) mod revocation;
 pub(crate) mod signature_cache;
 pub(crate) mod truststore;
 pub(crate) mod verified_peer;
+pub(crate) mod withdrawal;

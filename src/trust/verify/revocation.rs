@@ -11,16 +11,18 @@
 //! A hash inside a comment is also an error, as it was probably appended to a file with no trailing
 //! newline. Commenting out a whole entry is allowed.
 //!
-//! On a running node, a key stays revoked until its line is commented out. An emptied or truncated
-//! file merely lacks the line, so it can't readmit anyone.
+//! On a running node, a key stays revoked until its line is commented out. A truncated file merely
+//! lacks the line, so it can't readmit anyone. A blank file is an error, which also keeps a failed
+//! download from readmitting anyone at the next restart.
 
 use std::collections::BTreeMap;
+use std::fs::OpenOptions;
+use std::io::Write;
 use std::path::{self, Path, PathBuf};
 
 use super::error::VerifyError;
 use crate::load::error::{CertLoadError, CertLoadErrorKind, CertSource};
-use crate::load::input::LoadedPem;
-use crate::store::warning::TlsWarning;
+use crate::load::input::{FILE_LEN_MAX, LoadedPem};
 use crate::x509::certificate::ParsedCertificate;
 use crate::x509::fingerprint::Fingerprint;
 
@@ -34,8 +36,6 @@ pub struct RevocationList {
     /// Undoing the revocation takes that many commented-out lines. A key can be revoked again below
     /// an old comment, and a file that is truncated between the two must not readmit it.
     keys: BTreeMap<Fingerprint, usize>,
-    /// Whether the file contained nothing at all, not even a comment.
-    is_blank: bool,
 }
 
 /// The contents of a revocation file.
@@ -44,7 +44,6 @@ struct Entries {
     lines: BTreeMap<Fingerprint, LineCounts>,
     /// The error for the first invalid line.
     invalid: Option<CertLoadError>,
-    is_blank: bool,
 }
 
 /// How many lines name one key.
@@ -59,9 +58,45 @@ impl RevocationList {
     ///
     /// # Errors
     ///
-    /// Returns a [`CertLoadError`] if the file is unreadable or contains an invalid line.
+    /// Returns a [`CertLoadError`] if the file is unreadable, blank or contains an invalid line.
     pub fn load(file: Option<&Path>) -> Result<Self, CertLoadError> {
         Self::default().with_file(file)
+    }
+
+    /// Appends `entry` as a line in the file's own encoding, creating the file if necessary.
+    ///
+    /// # Errors
+    ///
+    /// Returns a [`CertLoadError`] if the file can't be written, or if nodes couldn't load the
+    /// result. In the latter case, the file is left unchanged.
+    pub fn append(file: &Path, entry: &str) -> Result<(), CertLoadError> {
+        let error = |kind| CertLoadError {
+            cert_source: CertSource::RevokedCertificates,
+            file: path::absolute(file).ok(),
+            kind,
+        };
+        // Reading a pipe or terminal would block.
+        let existing = if file.is_file() {
+            LoadedPem::read(CertSource::RevokedCertificates, file)?
+        } else {
+            LoadedPem::from_bytes(CertSource::RevokedCertificates, &[])
+        };
+        if let Some(invalid) = Entries::parse(&existing).invalid {
+            return Err(invalid);
+        }
+        // The file might not end with a newline.
+        let line = format!("\n{entry}\n");
+        let bytes: Vec<u8> = match existing.bytes() {
+            [0xff, 0xfe, ..] => line.encode_utf16().flat_map(u16::to_le_bytes).collect(),
+            [0xfe, 0xff, ..] => line.encode_utf16().flat_map(u16::to_be_bytes).collect(),
+            _ => line.into_bytes(),
+        };
+        if (existing.bytes().len() + bytes.len()) as u64 > FILE_LEN_MAX {
+            return Err(error(CertLoadErrorKind::RevocationsFull));
+        }
+        let open = OpenOptions::new().create(true).append(true).open(file);
+        open.and_then(|mut file| file.write_all(&bytes))
+            .map_err(|cause| error(CertLoadErrorKind::UnwritableFile(cause)))
     }
 
     /// Returns a copy that follows `file` from now on. Revoked keys stay revoked, as in a reload.
@@ -85,7 +120,14 @@ impl RevocationList {
     /// Returns a [`CertLoadError`] if the file is unreadable or invalid, or if it has lost an entry,
     /// which a restart would readmit. The file's valid entries take effect regardless.
     pub fn reload(&mut self) -> Result<(), CertLoadError> {
-        let missing = self.merge_file()?;
+        let is_blank = |it: &CertLoadError| matches!(it.kind, CertLoadErrorKind::BlankRevocations);
+        let missing = match self.merge_file() {
+            // Here we can say what the file has lost.
+            Err(error) if is_blank(&error) && !self.keys.is_empty() => {
+                self.keys.keys().copied().collect()
+            }
+            result => result?,
+        };
         let Some(&first) = missing.first() else {
             return Ok(());
         };
@@ -101,15 +143,10 @@ impl RevocationList {
 
     /// Applies the file's entries, returning the keys that stay revoked without an entry.
     fn merge_file(&mut self) -> Result<Vec<Fingerprint>, CertLoadError> {
-        let Entries {
-            lines,
-            invalid,
-            is_blank,
-        } = match &self.file {
+        let Entries { lines, invalid } = match &self.file {
             Some(file) => Entries::read(file)?,
             None => Entries::default(),
         };
-        self.is_blank = is_blank;
         for (key, counts) in &lines {
             if counts.active > 0 {
                 self.keys.insert(*key, counts.active + counts.commented);
@@ -144,19 +181,15 @@ impl RevocationList {
         self.keys.len()
     }
 
-    /// Warns about a blank file, which a failed download may have left behind. A file containing
-    /// only comments is normal until the first key is revoked.
-    pub(crate) fn empty_warning(&self) -> Option<TlsWarning> {
-        let file = self.file()?.display().to_string();
-        (self.is_blank && self.keys.is_empty()).then_some(TlsWarning::NothingRevoked { file })
-    }
-
     /// Fails if the certificate's public key has been revoked.
     pub(crate) fn check(&self, certificate: &ParsedCertificate) -> Result<(), VerifyError> {
+        if self.keys.is_empty() {
+            return Ok(());
+        }
         // Also match the certificate's hash, in case the operator listed that by mistake. It won't
         // stop a determined attacker, but it honours the intent.
         let hashes = [&**certificate.spki(), &**certificate.der()].map(Fingerprint::of);
-        if self.keys.is_empty() || !hashes.iter().any(|hash| self.keys.contains_key(hash)) {
+        if !hashes.iter().any(|hash| self.keys.contains_key(hash)) {
             Ok(())
         } else {
             Err(VerifyError::Revoked {
@@ -170,13 +203,26 @@ impl RevocationList {
 impl Entries {
     fn read(file: &Path) -> Result<Self, CertLoadError> {
         let input = LoadedPem::read(CertSource::RevokedCertificates, file)?;
-        let text = String::from_utf8_lossy(input.bytes()).replace("\r\n", "\n");
-        let lines = text.trim_start_matches('\u{feff}').split(['\n', '\r']);
-        let mut entries = Self {
-            is_blank: lines.clone().all(|line| line.trim().is_empty()),
-            ..Self::default()
-        };
-        for (text, line) in lines.map(str::trim).zip(1..) {
+        if trim(input.text()).is_empty() {
+            return Err(input.error(CertLoadErrorKind::BlankRevocations));
+        }
+        Ok(Self::parse(&input))
+    }
+
+    fn parse(input: &LoadedPem) -> Self {
+        let text = input.text().replace("\r\n", "\n");
+        let mut entries = Self::default();
+        for (text, line) in text.split(['\n', '\r']).map(trim).zip(1..) {
+            // PowerShell's `>>` appends UTF-16, which could hide an entry at the end of a comment.
+            if text
+                .as_bytes()
+                .windows(3)
+                .any(|it| matches!(it, [0, 1..=0x7f, 0]))
+            {
+                let error = || input.error(CertLoadErrorKind::RevocationInUtf16 { line });
+                entries.invalid.get_or_insert_with(error);
+                continue;
+            }
             let is_comment = text.starts_with('#');
             if text.is_empty() || (is_comment && !contains_hash(text)) {
                 continue;
@@ -190,8 +236,13 @@ impl Entries {
                 }
             }
         }
-        Ok(entries)
+        entries
     }
+}
+
+/// Strips whitespace and byte order marks, which end up on any line when files are concatenated.
+fn trim(text: &str) -> &str {
+    text.trim_matches(|it: char| it.is_whitespace() || it == '\u{feff}')
 }
 
 /// Parses a line that either starts with a hash or is `openssl dgst` output.

@@ -15,6 +15,7 @@ use super::error::{NotCaReason, VerifyError};
 use super::identity::IdentityRules;
 use super::revocation::RevocationList;
 use super::signature_cache::{CachedAlgorithm, SignatureCache};
+use super::withdrawal::{self, Withdrawn};
 use crate::x509::certificate::ParsedCertificate;
 use crate::x509::distinguished_name::DistinguishedName;
 use crate::x509::fingerprint::Fingerprint;
@@ -29,7 +30,7 @@ pub(crate) struct Truststore {
     retained: Arc<BTreeSet<Fingerprint>>,
     identity: IdentityRules,
     contact_hosts: Vec<ServerName<'static>>,
-    revocations: RevocationList,
+    withdrawn: Withdrawn,
     /// Set if the nodes in this process share a cache.
     signature_cache: OnceLock<SignatureCache>,
 }
@@ -43,6 +44,8 @@ pub(crate) struct TrustedCertificate {
     is_previous: bool,
     /// Whether the certificate may act as a CA, and if not, why.
     ca_status: Result<(), NotCaReason>,
+    /// An error if the certificate, or a listed CA that it depends on, is revoked or disabled.
+    withdrawal: Result<(), VerifyError>,
 }
 
 impl Truststore {
@@ -52,17 +55,40 @@ impl Truststore {
             retained: Arc::default(),
             identity,
             contact_hosts,
-            revocations: RevocationList::default(),
+            withdrawn: Withdrawn::default(),
             signature_cache: OnceLock::new(),
         }
     }
 
+    /// Replaces the revocation list, and decides which anchors are withdrawn.
     pub(crate) fn set_revocations(&mut self, revocations: RevocationList) {
-        self.revocations = revocations;
+        let listed: Vec<_> = self.anchors.iter().map(|it| &it.certificate).collect();
+        let disabled = (listed.iter().copied()).filter(|it| !it.trust_settings().allows_nodes());
+        self.withdrawn = Withdrawn::new(revocations, disabled);
+        let verdicts = |listed| withdrawal::verdicts(listed, &self.withdrawn);
+        // Previous anchors come last. They must not affect the current ones, so that a reload gives
+        // the same result as a restart.
+        let current = self.anchors.partition_point(|anchor| !anchor.is_previous);
+        let mut all = verdicts(&listed[..current]);
+        if current < listed.len() {
+            all.extend(verdicts(&listed).split_off(current));
+        }
+        for (anchor, verdict) in self.anchors.iter_mut().zip(all) {
+            anchor.withdrawal = verdict;
+        }
+    }
+
+    /// Decides again which anchors are withdrawn. Must be called whenever anchors are added.
+    fn mark_withdrawn(&mut self) {
+        self.set_revocations(self.revocations().clone());
+    }
+
+    pub(crate) const fn withdrawn(&self) -> &Withdrawn {
+        &self.withdrawn
     }
 
     pub(crate) const fn revocations(&self) -> &RevocationList {
-        &self.revocations
+        self.withdrawn.revocations()
     }
 
     /// Sets the shared signature cache, unless one is already set.
@@ -106,22 +132,19 @@ impl Truststore {
         f(&cached.iter().map(|it| it as _).collect::<Vec<_>>())
     }
 
-    /// Fails if any certificate in `path` has been revoked, or was signed by a revoked trust
+    /// Fails if any certificate in `path` has been withdrawn, or was signed by a withdrawn trust
     /// anchor.
-    pub(crate) fn check_revocation(&self, path: &[CertificateDer<'_>]) -> Result<(), VerifyError> {
+    pub(crate) fn check_withdrawal(&self, path: &[CertificateDer<'_>]) -> Result<(), VerifyError> {
         for der in path {
             let Ok(certificate) = ParsedCertificate::from_der(der) else {
                 continue;
             };
-            self.revocations.check(&certificate)?;
-            let anchors = self
-                .find_by_subject(certificate.issuer())
-                .map(TrustedCertificate::certificate);
-            let issued = |anchor: &&ParsedCertificate| {
-                signature::verify_issued(&certificate, anchor).is_ok()
-            };
-            for anchor in anchors.filter(issued) {
-                self.revocations.check(anchor)?;
+            self.withdrawn.check(&certificate)?;
+            for anchor in self.find_by_subject(certificate.issuer()) {
+                if anchor.withdrawal.is_err() && self.has_signed(&anchor.certificate, &certificate)
+                {
+                    return anchor.check_not_withdrawn();
+                }
             }
         }
         Ok(())
@@ -136,18 +159,19 @@ impl Truststore {
             .into_iter()
             .map(|certificate| TrustedCertificate::new(certificate, origin));
         self.anchors.extend(anchors);
+        self.mark_withdrawn();
     }
 
     /// Returns a copy with the chain file's certificates replaced by `chain`.
     pub(crate) fn with_chain_file(&self, chain: Vec<ParsedCertificate>) -> Self {
         let mut other = Self::new(self.identity.clone(), self.contact_hosts.clone());
-        other.set_revocations(self.revocations.clone());
         other.add(chain, AnchorOrigin::ChainFile);
         let kept = self
             .anchors
             .iter()
             .filter(|anchor| anchor.origin != AnchorOrigin::ChainFile);
         other.anchors.extend(kept.cloned());
+        other.set_revocations(self.revocations().clone());
         other
     }
 
@@ -159,18 +183,18 @@ impl Truststore {
     ) -> Self {
         let mut both = self.clone();
         Arc::make_mut(&mut both.retained).extend(retained);
+        let mut present: BTreeSet<_> = self.anchors.iter().map(TrustedCertificate::id).collect();
         for anchor in &previous.anchors {
             // A system root only vouches for listed hosts, so it can't stand in for a listed CA.
-            let stands_in = |other: &TrustedCertificate| {
-                other.origin != AnchorOrigin::SystemRoots || other.origin == anchor.origin
-            };
-            if !both.find_by_der(anchor.certificate.der()).any(stands_in) {
+            let (der, is_system_root) = anchor.id();
+            if !present.contains(&(der, false)) && present.insert((der, is_system_root)) {
                 both.anchors.push(TrustedCertificate {
                     is_previous: true,
                     ..anchor.clone()
                 });
             }
         }
+        both.mark_withdrawn();
         both
     }
 
@@ -231,7 +255,14 @@ impl TrustedCertificate {
             origin,
             is_previous: false,
             ca_status,
+            withdrawal: Ok(()),
         }
+    }
+
+    /// Returns the certificate's bytes, and whether it is a system root.
+    fn id(&self) -> (&[u8], bool) {
+        let is_system_root = self.origin == AnchorOrigin::SystemRoots;
+        (self.certificate.der(), is_system_root)
     }
 
     pub(crate) const fn certificate(&self) -> &ParsedCertificate {
@@ -248,6 +279,11 @@ impl TrustedCertificate {
 
     pub(crate) const fn ca_status(&self) -> Result<(), NotCaReason> {
         self.ca_status
+    }
+
+    /// Fails if the certificate, or a listed CA that it depends on, is revoked or disabled.
+    pub(crate) fn check_not_withdrawn(&self) -> Result<(), VerifyError> {
+        self.withdrawal.clone()
     }
 }
 

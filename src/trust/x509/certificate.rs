@@ -21,6 +21,7 @@ use x509_parser::prelude::{ASN1Time, X509Certificate, X509Name, X509Version};
 use super::der::{BIT_STRING, DerFields, SEQUENCE, oid_text, tlv};
 use super::distinguished_name::DistinguishedName;
 use super::peer_role::PeerRole;
+use super::trust_settings::TrustSettings;
 use phalanx_common::{Timestamp, UtcDateTime};
 
 #[derive(Clone)]
@@ -33,6 +34,7 @@ pub(crate) struct ParsedCertificate {
     spki: SubjectPublicKeyInfoDer<'static>,
     signed: SignedData,
     extensions: CertExtensions,
+    trust_settings: TrustSettings,
     is_for_development: bool,
 }
 
@@ -183,9 +185,14 @@ impl ParsedCertificate {
         }
     }
 
-    /// Parses a certificate and ignores anything after it, such as OpenSSL's trust settings.
+    /// Parses a certificate that may be followed by OpenSSL's trust settings.
     pub(crate) fn from_der_with_trailer(der: &[u8]) -> Result<Self, CertificateError> {
-        Ok(Self::parse_prefix(der)?.1)
+        let (len, certificate) = Self::parse_prefix(der)?;
+        let trust_settings = TrustSettings::from_der(&der[der.len() - len..]);
+        Ok(Self {
+            trust_settings: trust_settings.ok_or(CertificateError::TrailingData { len })?,
+            ..certificate
+        })
     }
 
     fn parse_prefix(der: &[u8]) -> Result<(usize, Self), CertificateError> {
@@ -230,6 +237,7 @@ impl ParsedCertificate {
                 signature: parsed.signature_value.data.to_vec(),
             },
             extensions: CertExtensions::read(tbs.extensions())?,
+            trust_settings: TrustSettings::default(),
             is_for_development: is_for_development(&tbs.subject),
         })
     }
@@ -265,6 +273,10 @@ impl ParsedCertificate {
 
     pub(crate) const fn extensions(&self) -> &CertExtensions {
         &self.extensions
+    }
+
+    pub(crate) const fn trust_settings(&self) -> TrustSettings {
+        self.trust_settings
     }
 
     /// Returns whether the subject's organisation is [`DEV_ORGANIZATION`].

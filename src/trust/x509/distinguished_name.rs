@@ -5,7 +5,7 @@ use std::fmt;
 use x509_parser::prelude::X509Name;
 
 /// A certificate's subject or issuer. As in webpki, names are equal only if their encodings are.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct DistinguishedName {
     der: Vec<u8>,
     text: String,

@@ -8,3 +8,4 @@ pub(crate) mod names;
 pub(crate) mod peer_role;
 pub(crate) mod pem;
 pub(crate) mod signature;
+pub(crate) mod trust_settings;

@@ -9,6 +9,7 @@
 //!   `END` followed by a certificate or key label, with at least two dashes on one side. Long
 //!   dashes count too, since word processors substitute them.
 //! * Markers can appear anywhere in a line, so `-----END X----------BEGIN X-----` is read as two.
+//! * A commented-out certificate is an error, since other tools would no longer trust it.
 //! * Lines may end in LF, CRLF or CR. Whitespace inside a block is ignored, but the base64 is
 //!   otherwise strict.
 //! * Blocks are decoded on demand, so reading certificates never copies a private key that sits
@@ -48,6 +49,8 @@ pub(crate) struct PemBlock<'a> {
     pub(crate) label: &'a str,
     /// Everything before the `BEGIN` marker, for computing line numbers.
     before: &'a [u8],
+    /// The text between the previous block and this one.
+    preamble: &'a [u8],
     body: &'a [u8],
 }
 
@@ -64,6 +67,22 @@ impl PemBlock<'_> {
         self.label == TRUSTED
     }
 
+    /// Fails if the `BEGIN` marker is on a line that starts a comment.
+    pub(crate) fn check_not_commented_out(&self) -> Result<(), PemError> {
+        let mut lines = self.preamble.rsplit(|byte| matches!(byte, b'\n' | b'\r'));
+        let line = String::from_utf8_lossy(lines.next().unwrap_or_default());
+        let line = line.trim_start_matches(|it: char| it.is_whitespace() || it == '\u{feff}');
+        if COMMENT_MARKERS
+            .iter()
+            .any(|marker| line.starts_with(marker))
+        {
+            let fault = "the certificate is commented out; delete it, or remove the comment marker \
+                to trust it";
+            return Err(PemError::new(self.before, fault));
+        }
+        Ok(())
+    }
+
     /// Returns whether the body starts with RFC 1421 encryption headers.
     pub(crate) fn is_legacy_encrypted(&self) -> bool {
         self.body
@@ -78,18 +97,18 @@ impl PemBlock<'_> {
 
     /// Decodes the body, failing if it is empty or not valid base64.
     pub(crate) fn decode(&self) -> Result<Zeroizing<Vec<u8>>, PemError> {
-        let fault = "PEM block is not valid base64";
+        let fault = "PEM block is not valid base64; copy the file from its source again";
         decode_base64(self.body).ok_or_else(|| PemError::new(self.before, fault))
     }
 }
 
 /// Error returned when a file isn't valid PEM.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
-#[error("line {line}: {fault}; copy the file from its source again")]
+#[error("line {line}: {fault}")]
 pub struct PemError {
     /// The line where the problem was found, starting at 1.
     pub line: usize,
-    /// A description of the problem.
+    /// A description of the problem and its remedy.
     pub fault: &'static str,
 }
 
@@ -120,17 +139,21 @@ pub(crate) fn blocks(text: &[u8]) -> Result<Vec<PemBlock<'_>>, PemError> {
             (None, "BEGIN") => Some(PemBlock {
                 label,
                 before,
+                preamble: body,
                 body: &[],
             }),
             (None, _) => {
-                return Err(PemError::new(before, "END line has no matching BEGIN line"));
+                let fault =
+                    "END line has no matching BEGIN line; copy the file from its source again";
+                return Err(PemError::new(before, fault));
             }
             (Some(block), "END") if block.label == label => {
                 blocks.push(PemBlock { body, ..block });
                 None
             }
             (Some(block), "END") => {
-                let fault = "PEM block's BEGIN and END labels do not match";
+                let fault = "PEM block's BEGIN and END labels do not match; copy the file from its \
+                    source again";
                 return Err(PemError::new(block.before, fault));
             }
             (Some(block), _) => return Err(PemError::new(block.before, NO_END)),
@@ -139,7 +162,22 @@ pub(crate) fn blocks(text: &[u8]) -> Result<Vec<PemBlock<'_>>, PemError> {
     check_between(text, &text[end..])?;
     match open {
         Some(block) => Err(PemError::new(block.before, NO_END)),
-        None => Ok(blocks),
+        // The caller explains a file without blocks.
+        None if blocks.is_empty() => Ok(blocks),
+        None => check_one_encoding(text).map(|()| blocks),
+    }
+}
+
+/// Fails if a file in another encoding was appended, since its blocks would go unnoticed.
+fn check_one_encoding(text: &[u8]) -> Result<(), PemError> {
+    let find = |dashes: &&str| {
+        let mut windows = text.windows(dashes.len());
+        windows.position(|window| window == dashes.as_bytes())
+    };
+    let fault = "the file mixes UTF-8 and UTF-16; save its parts as UTF-8 before joining them";
+    match MISDECODED_DASHES.iter().find_map(find) {
+        Some(start) => Err(PemError::new(&text[..start], fault)),
+        None => Ok(()),
     }
 }
 
@@ -239,7 +277,11 @@ pub(crate) fn encode_base64(bytes: &[u8]) -> Zeroizing<String> {
     Zeroizing::new(Base64::encode_string(bytes))
 }
 
-const NO_END: &str = "PEM block has no END line, so the file is probably truncated";
+const NO_END: &str = "PEM block has no END line, so the file is probably truncated; copy it from \
+    its source again";
+const COMMENT_MARKERS: [&str; 9] = ["#", ";", "//", "/*", "<!--", "--", "%", "!", "REM "];
+/// A marker's dashes in UTF-16 when decoded as UTF-8, and the reverse.
+const MISDECODED_DASHES: [&str; 2] = ["-\0-\0-\0-\0-", "\u{2d2d}\u{2d2d}"];
 const TRUSTED: &str = "TRUSTED CERTIFICATE";
 #[cfg(any(test, feature = "issue", feature = "pkcs12"))]
 const LINE_LEN: usize = 64;
@@ -377,7 +419,7 @@ mod tests {
                 error,
                 PemError {
                     line: 3,
-                    fault: "PEM block is not valid base64"
+                    fault: "PEM block is not valid base64; copy the file from its source again"
                 }
             );
         }

@@ -88,7 +88,7 @@ fn revocation_survives_a_change_of_file() {
     for_each_seed(seeds([1]), async |network| {
         let pair = TwoCaPair::start(&network, [LONG, LONG]).await?;
         fs::write(pair.path("revoked"), key_hash(&pair.certificate.leaf))?;
-        fs::write(pair.path("empty"), "")?;
+        fs::write(pair.path("empty"), "# none")?;
         for file in [Some(pair.path("empty")), None] {
             let edit = |tls: &mut phalanx::TlsConfig| tls.revoked_certificates = file;
             pair.node.reload_tls_with(edit).await?;

@@ -31,7 +31,7 @@ fn guide_locks_out_leaked_issuing_ca() {
     leak.assert_guide_locks_out(&leak.ca.issue("intruder"), NewCa::Rejected);
 }
 
-/// Broker 0 trusts its own old certificate directly, so revoking the CA isn't enough.
+/// Broker 0 trusts its own old certificate directly, so the revocation must reach that too.
 #[test]
 fn guide_locks_out_stolen_node_key() {
     let leak = Leak::of_root();

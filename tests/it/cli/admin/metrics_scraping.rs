@@ -43,7 +43,7 @@ impl TlsAdminBroker {
         let text = |path: &Path| path.display().to_string();
         let mut variables = fixture.variables(0, &fixture.certificates()[0], &[]);
         let revoked = fixture.directory().join("revoked");
-        fs::write(&revoked, "").unwrap();
+        fs::write(&revoked, "# none").unwrap();
         variables.extend([
             (
                 "ZEEBE_BROKER_NETWORK_SECURITY_REVOKEDCERTIFICATESPATH",
@@ -220,7 +220,7 @@ fn scraper_stays_revoked_without_cluster_tls() {
     let (ca, chain, key) = certificate(fixture.directory(), "management");
     let (scrapers, client, client_key) = certificate(fixture.directory(), "client");
     let revoked = fixture.directory().join("revoked");
-    fs::write(&revoked, "").unwrap();
+    fs::write(&revoked, "# none").unwrap();
     let text = |path: &Path| path.display().to_string();
     let mut variables = fixture.variables(0, &BrokerSecurity::Plain, &[]);
     variables.extend([

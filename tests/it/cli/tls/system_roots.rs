@@ -143,3 +143,17 @@ fn reloaded_chain_never_enables_system_roots() {
     let admitted = start(1);
     wait_for_view(&[&broker, &admitted], &alive(0..2));
 }
+
+#[cfg(unix)]
+#[test]
+fn endless_system_store_is_refused() {
+    let fixture = BrokerFixture::new(1);
+    std::os::unix::fs::symlink("/dev/zero", fixture.directory().join("system.pem")).unwrap();
+    let own = TestCa::new("private").issue("node-0");
+    write_file(&fixture, "0.pem", &own.chain);
+    write_file(&fixture, "0.key", &own.key);
+    let settings = [("ZEEBE_BROKER_NETWORK_SECURITY_SYSTEMROOTS", "true")];
+    let mut broker = start_with_store(&fixture, 0, &settings);
+    assert_eq!(broker.wait().code(), Some(3));
+    broker.process.wait_for_stderr("the file is larger than");
+}

@@ -1,0 +1,120 @@
+//! Works out which listed certificates the operator has withdrawn.
+//!
+//! A certificate is withdrawn by revoking its key or by disabling it in its trust settings. Since
+//! paths end at the first listed certificate, the withdrawal must also be passed down to the listed
+//! certificates below it. It applies to certificates rather than keys, so a cross-signed CA keeps
+//! working as long as one of its listed certificates is unaffected.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::error::VerifyError;
+use super::revocation::RevocationList;
+use super::truststore::{check_anchor_ca, is_self_signed};
+use crate::x509::certificate::ParsedCertificate;
+use crate::x509::distinguished_name::DistinguishedName;
+use crate::x509::fingerprint::Fingerprint;
+use crate::x509::signature::{SignatureError, verify_issued};
+
+/// The keys and certificates that the operator has withdrawn directly.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Withdrawn {
+    revocations: RevocationList,
+    /// The [`signed_hash`] of each disabled certificate.
+    disabled: BTreeSet<Fingerprint>,
+}
+
+impl Withdrawn {
+    pub(crate) fn new<'a>(
+        revocations: RevocationList,
+        disabled: impl Iterator<Item = &'a ParsedCertificate>,
+    ) -> Self {
+        Self {
+            revocations,
+            disabled: disabled.map(signed_hash).collect(),
+        }
+    }
+
+    pub(crate) const fn revocations(&self) -> &RevocationList {
+        &self.revocations
+    }
+
+    /// Fails if the certificate itself is revoked or disabled, regardless of its issuer.
+    pub(crate) fn check(&self, certificate: &ParsedCertificate) -> Result<(), VerifyError> {
+        self.revocations.check(certificate)?;
+        if !self.disabled.is_empty() && self.disabled.contains(&signed_hash(certificate)) {
+            let subject = certificate.subject().to_string();
+            return Err(VerifyError::Disabled { subject });
+        }
+        Ok(())
+    }
+}
+
+/// Identifies a certificate without its signature, which anyone can alter.
+fn signed_hash(certificate: &ParsedCertificate) -> Fingerprint {
+    Fingerprint::of(&certificate.signed().message)
+}
+
+/// Returns a verdict for each of `listed`. A certificate below a withdrawn CA gets that CA's error.
+pub(crate) fn verdicts(
+    listed: &[&ParsedCertificate],
+    direct: &Withdrawn,
+) -> Vec<Result<(), VerifyError>> {
+    let mut verdicts: Vec<_> = listed.iter().map(|it| direct.check(it)).collect();
+    let (mut withdrawn, others): (Vec<_>, Vec<_>) =
+        (0..listed.len()).partition(|&index| verdicts[index].is_err());
+    if withdrawn.is_empty() {
+        return verdicts;
+    }
+    let is_ca = |index: usize| check_anchor_ca(listed[index]).is_ok();
+    let ca_id = |index: usize| (listed[index].subject(), &**listed[index].spki());
+
+    // Withdraw everything below a withdrawn CA. A root depends on nobody, even if its key is also
+    // cross-signed.
+    let mut by_issuer = BTreeMap::<&DistinguishedName, Vec<usize>>::new();
+    for index in others.into_iter().filter(|&it| !is_self_signed(listed[it])) {
+        let issuer = listed[index].issuer();
+        by_issuer.entry(issuer).or_default().push(index);
+    }
+    let mut children = BTreeMap::new();
+    while let Some(ca) = withdrawn.pop() {
+        let Some(named) = by_issuer.get_mut(listed[ca].subject()) else {
+            continue;
+        };
+        if children.contains_key(&ca_id(ca)) || !is_ca(ca) {
+            continue;
+        }
+        let signed: Vec<_> = named
+            .extract_if(.., |child| may_have_signed(listed[ca], listed[*child]))
+            .collect();
+        for &child in &signed {
+            verdicts[child] = verdicts[ca].clone();
+        }
+        withdrawn.extend(&signed);
+        children.insert(ca_id(ca), signed);
+    }
+
+    // Restore whatever an unaffected certificate for the same CA still vouches for. Going in this
+    // order stops CAs that have cross-signed each other from keeping each other trusted.
+    let mut trusted: Vec<_> = (0..listed.len())
+        .filter(|&index| verdicts[index].is_ok())
+        .collect();
+    while let Some(ca) = trusted.pop() {
+        if children.contains_key(&ca_id(ca)) && is_ca(ca) {
+            for child in children.remove(&ca_id(ca)).unwrap_or_default() {
+                verdicts[child] = Ok(());
+                trusted.push(child);
+            }
+        }
+    }
+    verdicts
+}
+
+/// A listed certificate is trusted even if we can't verify its signature, so in that case the
+/// issuer's name has to be enough.
+fn may_have_signed(ca: &ParsedCertificate, child: &ParsedCertificate) -> bool {
+    match verify_issued(child, ca) {
+        Ok(()) => true,
+        Err(SignatureError::Weak(_)) => !child.is_self_issued(),
+        Err(SignatureError::Bad) => false,
+    }
+}
