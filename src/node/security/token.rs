@@ -9,6 +9,7 @@ use std::path::PathBuf;
 use zeroize::Zeroizing;
 
 use crate::runtime::traits::NodeRuntime;
+use phalanx_common::decode_text;
 use phalanx_protocol::crypto::{TOKEN_LEN_MAX, Token};
 use phalanx_trust::Secret;
 
@@ -206,9 +207,15 @@ fn read(file: &PathBuf) -> Result<Zeroizing<String>, TokenLoadError> {
         let cause = format!("file is larger than {FILE_LEN_MAX} bytes, including comments");
         return Err(unusable(cause.into()));
     }
-    let text = std::str::from_utf8(&bytes)
-        .map_err(|_| unusable("file is not UTF-8 text (is it still encrypted?)".into()))?;
-    Ok(Zeroizing::new(text.to_owned()))
+    // Invalid bytes in a comment are harmless, and no token can contain their replacement.
+    let decoded = decode_text(&bytes);
+    let text = Zeroizing::new(decoded.text.into_owned());
+    if (decoded.is_lossy || text.contains('\0')) && Token::new(&text).is_err() {
+        let cause = "file is not UTF-8 text (is it still encrypted, or UTF-16 without a byte order \
+            mark?)";
+        return Err(unusable(cause.into()));
+    }
+    Ok(text)
 }
 
 /// Explains why a token is easy to guess, if it is.
@@ -274,6 +281,22 @@ mod tests {
         std::fs::write(&file, "8d6bff1b2c0e4a7f93\r\n# a note\n").unwrap();
         let token = TokenSource::File(file).read().unwrap();
         assert_eq!(token, Token::new("8d6bff1b2c0e4a7f93").unwrap());
+    }
+
+    #[test]
+    fn token_file_may_be_saved_on_windows() {
+        let text = "\u{feff}# Zoë\r\n8d6bff1b2c0e4a7f93\r\n";
+        let file = tempfile::NamedTempFile::new().unwrap();
+        for bytes in [
+            text.as_bytes().to_vec(),
+            text.encode_utf16().flat_map(u16::to_le_bytes).collect(),
+            text.encode_utf16().flat_map(u16::to_be_bytes).collect(),
+            b"# Zo\xeb\r\n8d6bff1b2c0e4a7f93".to_vec(),
+        ] {
+            std::fs::write(&file, bytes).unwrap();
+            let token = TokenSource::File(file.path().to_owned()).read().unwrap();
+            assert_eq!(token, Token::new("8d6bff1b2c0e4a7f93").unwrap());
+        }
     }
 
     #[test]
