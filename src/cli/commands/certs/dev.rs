@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use super::DAY;
+use super::{DAY, show};
 use crate::term::exit::CommandResult;
 use crate::term::output::print;
 use phalanx_node::wall_clock;
@@ -28,7 +28,7 @@ pub(super) fn run(args: &DevCertsArgs) -> CommandResult {
     let files = nodes.iter().map(|node| {
         let chain = &node.certificate_chain;
         let key = &node.private_key;
-        format!("{}   {}\n", chain.display(), key.display())
+        format!("{}   {}\n", show(chain), show(key))
     });
     let advice = if args.nodes.is_some() {
         "Give each node its own pair from this list"

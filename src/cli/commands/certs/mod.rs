@@ -15,6 +15,7 @@ use clap::Subcommand;
 
 use crate::term::error::ErrorReport;
 use crate::term::exit::{CommandError, CommandResult};
+use phalanx_common::escape_line;
 use phalanx_trust::CertLoadError;
 use phalanx_trust::issue::IssueError;
 
@@ -77,6 +78,11 @@ impl From<CertLoadError> for CommandError {
 /// Makes a path absolute for use in settings, since the node may run from a different directory.
 fn absolute(path: &Path) -> PathBuf {
     std::path::absolute(path).unwrap_or_else(|_| path.to_owned())
+}
+
+/// Formats a path for the terminal.
+fn show(path: &Path) -> String {
+    escape_line(&path.to_string_lossy())
 }
 
 const DAY: Duration = Duration::from_secs(86_400);

@@ -6,12 +6,12 @@ use std::path::{Path, PathBuf};
 use clap::ValueEnum;
 use serde_json::{Value, json};
 
-use super::{DAY, absolute};
+use super::{DAY, absolute, show};
 use crate::settings::{RedactingParser, with_default_host};
 use crate::term::error::ErrorReport;
 use crate::term::exit::{CommandError, CommandResult};
 use crate::term::output::print;
-use phalanx_common::{Timestamp, UtcDateTime};
+use phalanx_common::{Timestamp, UtcDateTime, escape_line, needs_escaping};
 use phalanx_config::ContactPoint;
 use phalanx_config::schema::{SettingKey, table};
 use phalanx_gossip::member::{MemberId, Role};
@@ -107,6 +107,7 @@ impl NodeCertArgs {
             )));
         }
         self.id.iter().try_for_each(check_id)?;
+        let cluster_size = self.cluster_size();
         let default_key = self.ca.with_extension("key");
         let ca_key = self.ca_key.as_ref().unwrap_or(&default_key);
         let passphrase = self.ca_key_password_file.clone().map(Passphrase::File);
@@ -114,7 +115,7 @@ impl NodeCertArgs {
         let mut files = FileBatch::default();
         let mut text = format!("signed by {}\n", ca.subject());
         for id in &self.id {
-            text += &self.issue_one(id, &ca, &mut files, now)?;
+            text += &self.issue_one(id, cluster_size, &ca, &mut files, now)?;
         }
         let has_settings = !matches!(self.settings, SettingsFormat::None);
         let revoked = self.directory.join(REVOCATION_FILE);
@@ -128,12 +129,12 @@ impl NodeCertArgs {
         }
         text += &format!(
             "\nGive each node only its own files. Keep {} off the nodes.",
-            ca_key.display()
+            show(ca_key)
         );
         if has_settings {
             text += &format!(
                 "\nEvery node also needs {}, or the cluster's revocation file if it already has one.",
-                revoked.display()
+                show(&revoked)
             );
         }
         if has_settings && self.contact.is_empty() {
@@ -145,10 +146,18 @@ impl NodeCertArgs {
         Ok(text)
     }
 
+    /// Returns the number of brokers if this command is issuing certificates for a whole cluster.
+    fn cluster_size(&self) -> Option<usize> {
+        let ids: BTreeSet<_> = self.id.iter().map(MemberId::as_str).collect();
+        let has_number = |number: usize| ids.contains(number.to_string().as_str());
+        (ids.len() > 1 && (0..ids.len()).all(has_number)).then_some(ids.len())
+    }
+
     /// Issues one certificate and returns a summary for the user.
     fn issue_one(
         &self,
         id: &MemberId,
+        cluster_size: Option<usize>,
         ca: &Ca,
         files: &mut FileBatch,
         now: Timestamp,
@@ -173,11 +182,11 @@ impl NodeCertArgs {
             files.add_secret(file("key"), pem);
         }
         let key = self.subject.key.clone().unwrap_or_else(|| file("key"));
-        let settings = self.settings_of(id, &file("pem"), &key);
+        let settings = || self.settings_of(id, cluster_size, &file("pem"), &key);
         let settings = match self.settings {
-            SettingsFormat::Env => Some(("env", as_variables(&settings))),
+            SettingsFormat::Env => Some(("env", as_variables(&settings()?))),
             SettingsFormat::None => None,
-            SettingsFormat::Yaml => Some(("yaml", as_yaml(&settings))),
+            SettingsFormat::Yaml => Some(("yaml", as_yaml(&settings()?))),
         };
         if let Some((extension, text)) = settings {
             written.push(extension);
@@ -185,7 +194,7 @@ impl NodeCertArgs {
         }
         let written: Vec<_> = written
             .into_iter()
-            .map(|extension| file(extension).display().to_string())
+            .map(|extension| show(&file(extension)))
             .collect();
         let written = written.join(" ");
         let hosts = match &request.hosts[..] {
@@ -197,30 +206,27 @@ impl NodeCertArgs {
         } else {
             ""
         };
-        let name = &request.common_name;
+        let name = escape_line(&request.common_name);
         let until = UtcDateTime(issued.not_after);
         Ok(format!(
             "{id}: CN={name}{hosts}, valid until {until}{note}\n  {written}\n"
         ))
     }
 
-    /// Returns a node's settings. The cluster size is only included if this command is issuing
-    /// certificates for the whole cluster.
+    /// Returns a node's settings.
     fn settings_of(
         &self,
         id: &MemberId,
+        cluster_size: Option<usize>,
         chain: &Path,
         key: &Path,
-    ) -> Vec<(&'static SettingKey, Value)> {
+    ) -> Result<Vec<(&'static SettingKey, Value)>, CommandError> {
         let (role, id_key, id_value) = id_setting(id);
         let mut settings = vec![(id_key, id_value)];
         if !self.contact.is_empty() {
             let contacts: Vec<_> = self.contact.iter().map(ToString::to_string).collect();
             settings.push((table::CONTACT_POINTS.key(role), json!(contacts)));
-            let size = self.id.len();
-            let has_number =
-                |number: usize| self.id.iter().any(|id| id.as_str() == number.to_string());
-            if role == Role::Broker && size > 1 && (0..size).all(has_number) {
+            if let (Role::Broker, Some(size)) = (role, cluster_size) {
                 settings.push((table::CLUSTER_SIZE.key(role), json!(size)));
             }
         }
@@ -235,12 +241,12 @@ impl NodeCertArgs {
                 (Some(directory), Some(name)) => directory.join(name),
                 _ => absolute(file),
             };
-            settings.push((row.key(role), json!(installed)));
+            settings.push((row.key(role), json!(path_setting(&installed)?)));
         }
         if let Some(rule) = self.subject.identity_rule() {
             settings.push((table::PEER_COMMON_NAME.key(role), json!([rule])));
         }
-        settings
+        Ok(settings)
     }
 }
 
@@ -271,6 +277,21 @@ impl SubjectArgs {
         let is_bound = self.cn.contains("{memberId}") && self.cn.chars().all(is_literal);
         is_bound.then(|| self.cn.replace('.', "\\."))
     }
+}
+
+/// Returns a path as a setting's value, unless a node would reject or misread it.
+fn path_setting(path: &Path) -> Result<&str, CommandError> {
+    let is_plain = |text: &&str| !text.contains(needs_escaping) && !text.contains("${");
+    path.to_str().filter(is_plain).ok_or_else(|| {
+        CommandError::usage(ErrorReport::new(
+            format!(
+                "cannot write {} to the settings, since paths must be UTF-8 without control \
+                 characters or ${{…}} placeholders",
+                show(path)
+            ),
+            "choose another directory for OUT or --installed-in, or pass --settings none",
+        ))
+    })
 }
 
 /// Replaces the library's advice for an encrypted key, which is about the daemon's settings.

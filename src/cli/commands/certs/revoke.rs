@@ -1,14 +1,13 @@
 //! `phalanx certs revoke` prints the revocation file entry that makes nodes refuse a certificate.
 
-use std::fs::OpenOptions;
-use std::io::Write;
 use std::path::PathBuf;
 
+use super::show;
 use crate::term::exit::{CommandError, CommandResult};
 use crate::term::output::print;
 use phalanx_common::UtcDateTime;
 use phalanx_node::wall_clock;
-use phalanx_trust::{CertFileInspection, Passphrase};
+use phalanx_trust::{CertFileInspection, Passphrase, RevocationList};
 
 #[derive(Debug, clap::Args)]
 pub(super) struct RevokeArgs {
@@ -33,8 +32,8 @@ fn revoke(args: &RevokeArgs) -> Result<String, CommandError> {
     let first = &inspection.infos[0];
     if first.is_ca {
         eprintln!(
-            "warning: {} is a CA, so nodes will refuse every certificate it has signed, except \
-             those listed in their own files. Revoke any listed intermediates as well",
+            "warning: {} is a CA, so nodes will refuse every certificate below it. A node \
+             that lists an intermediate without this CA needs the intermediate revoked as well",
             first.subject
         );
     }
@@ -44,15 +43,12 @@ fn revoke(args: &RevokeArgs) -> Result<String, CommandError> {
     let entry = format!("{key}  {subject}, valid until {until}");
     if let Some(to) = &args.to {
         let is_new = !to.exists();
-        // The file might not end with a newline.
-        let open = OpenOptions::new().create(true).append(true).open(to);
-        let written = open.and_then(|mut file| write!(file, "\n{entry}\n"));
-        written.map_err(|error| CommandError::usage(format!("{}: {error}", to.display())))?;
+        RevocationList::append(to, &entry)?;
         if is_new {
             eprintln!(
                 "warning: created {}, so no running node is using it yet. Check that this is the \
                  nodes' revokedCertificatesPath",
-                to.display()
+                show(to)
             );
         }
     }

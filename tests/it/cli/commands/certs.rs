@@ -595,3 +595,63 @@ fn certs_error_never_echoes_private_key() {
         "secret leaked: {errors}"
     );
 }
+
+#[cfg(unix)]
+#[test]
+fn certs_commands_keep_names_and_paths_as_text() {
+    use std::ffi::OsStr;
+    use std::os::unix::ffi::OsStrExt;
+    let directory = tempfile::tempdir().unwrap();
+    let dir = directory.path();
+    let (output, _) = assert_succeeds(dir, "ca Zoë's");
+    assert!(output.contains(r"--ca 'Zoë'\''s/ca.pem' "), "{output}");
+
+    let node = "node --ca Zoë's/ca.pem --id 0";
+    let args = format!("{node} --cn a\u{1b}[2J --settings none b\u{1b}[2J");
+    let (output, _) = assert_succeeds(dir, &args);
+    assert!(!output.contains('\u{1b}'), "{output:?}");
+
+    for path in ["/etc\nA=b", "/etc/${A}"] {
+        let args = format!("{node} --settings env --installed-in {path} out");
+        assert_fails(dir, &args, &["--installed-in"]);
+    }
+    let mut command = phalanx(&[]);
+    command.arg("certs").args(node.split(' ')).current_dir(dir);
+    let output = command
+        .arg(OsStr::from_bytes(b"out/\xff"))
+        .output()
+        .unwrap();
+    assert_eq!(output.status.code(), Some(2));
+    assert!(!dir.join("out").exists());
+}
+
+#[test]
+fn certs_node_refuses_chain_too_large_for_handshake() {
+    let directory = tempfile::tempdir().unwrap();
+    assert_succeeds(directory.path(), "ca ca");
+    let args = format!(
+        "node --ca ca/ca.pem --id 0 --cn {} out",
+        "a".repeat(31 * 1024)
+    );
+    assert_fails(directory.path(), &args, &["nodes would refuse"]);
+}
+
+#[test]
+fn certs_node_does_not_revive_disabled_ca() {
+    let directory = tempfile::tempdir().unwrap();
+    let dir = directory.path();
+    assert_succeeds(dir, "ca old --name old");
+    assert_succeeds(dir, "ca new --name new");
+    if !openssl(
+        dir,
+        "x509 -in old/ca.pem -addreject serverAuth -out disabled.pem",
+    ) {
+        return;
+    }
+    let read = |file: &str| fs::read(dir.join(file)).unwrap();
+    let both = [read("new/ca.pem"), read("disabled.pem")].concat();
+    fs::write(dir.join("new/ca.pem"), both).unwrap();
+    assert_succeeds(dir, "node --ca new/ca.pem --id 0 out");
+    let chain = certificates_from_pem(&read("out/node0.pem")).unwrap();
+    assert_eq!(chain.len(), 2);
+}
