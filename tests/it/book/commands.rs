@@ -125,7 +125,11 @@ run_pages! {
 }
 
 pub(super) fn run_page(page: &MarkdownPage, shell: &'static str) {
-    let ports = PortMapping::new();
+    run_page_on(page, shell, &PortMapping::new());
+}
+
+/// Like [`run_page`], for a test that needs to know the page's ports.
+pub(super) fn run_page_on(page: &MarkdownPage, shell: &'static str, ports: &PortMapping) {
     let page = MarkdownPage {
         file: page.file.clone(),
         text: ports.apply(&page.text),

@@ -13,3 +13,4 @@ mod page;
 mod quickstart;
 mod readme;
 mod shell;
+mod stolen_host;
