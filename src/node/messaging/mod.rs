@@ -44,6 +44,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
+use tokio::runtime::Handle;
 
 pub use config::{MESSAGE_LEN_MAX, MessagingConfig};
 pub use fanout::MemberResults;
@@ -68,11 +69,13 @@ pub(crate) struct MessageLayer {
     pool: Pool,
     registry: Arc<HandlerRegistry>,
     recorder: RequestRecorder,
-    backlog: Arc<fanout::BroadcastBacklog>,
+    backlog: fanout::BroadcastBacklog,
     /// Rate-limits warnings about failed broadcasts, keyed by error name.
     warnings: Mutex<LogLimiter<&'static str>>,
     local: MemberId,
     clock: NodeClock,
+    /// The tokio runtime that the node was started on.
+    runtime: Handle,
     work: WorkTracker,
     /// Lets a test take over authenticated connections instead of running sessions on them.
     #[cfg(test)]
@@ -96,10 +99,11 @@ impl MessageLayer {
             pool: Pool::new(local.clone(), certificate, clock.clone(), Arc::new(dial)),
             registry: Arc::new(registry),
             recorder: RequestRecorder::default(),
-            backlog: Arc::default(),
+            backlog: fanout::BroadcastBacklog::default(),
             warnings: Mutex::new(LogLimiter::new()),
             local,
             clock,
+            runtime: Handle::current(),
             work,
             #[cfg(test)]
             raw_connections: std::sync::OnceLock::new(),

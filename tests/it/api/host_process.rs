@@ -1,13 +1,18 @@
 //! Tests that a node doesn't depend on its application's threads or other runtimes.
 
 use std::fs;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::mpsc;
+use std::thread;
 
 use phalanx::testing::wait_converged;
+use phalanx::{MessageError, Node};
+use phalanx_gossip::member::MemberId;
 use tokio::runtime::{Builder, Runtime};
 
 use super::revocation::key_hash;
-use crate::support::{NodeFixture, with_timeout};
+use crate::support::{NodeFixture, until, with_timeout};
 
 #[test]
 fn node_works_beside_full_blocking_pool() {
@@ -28,8 +33,62 @@ fn node_works_without_spare_threads() {
         let stack_len = (1_u64 << 60).to_string();
         return assert_child_passes(child_test(&[]).env("RUST_MIN_STACK", stack_len));
     }
-    assert!(std::thread::Builder::new().spawn(|| ()).is_err());
+    assert!(thread::Builder::new().spawn(|| ()).is_err());
     runtime().block_on(with_timeout(join_and_revoke()));
+}
+
+#[test]
+fn broadcast_is_sent_from_any_thread() {
+    let callers: [fn(&Node); 3] = [
+        |node| runtime().block_on(async { broadcast(node) }),
+        |node| {
+            let without_timers = Builder::new_current_thread().build().unwrap();
+            without_timers.block_on(async { broadcast(node) });
+        },
+        broadcast,
+    ];
+    runtime().block_on(async {
+        let (one, two) = NodeFixture::plaintext().pair().await;
+        let count = Arc::new(AtomicUsize::new(0));
+        let add = async |count: Arc<AtomicUsize>, _| {
+            count.fetch_add(1, Ordering::Relaxed);
+        };
+        let _news = two.messenger().handle_with("news", Arc::clone(&count), add);
+        for call in callers {
+            thread::scope(|scope| scope.spawn(|| call(&one)).join().unwrap());
+        }
+        until(|| count.load(Ordering::Relaxed) == callers.len()).await;
+    });
+}
+
+fn broadcast(node: &Node) {
+    node.messenger().broadcast(["2"], "news", "");
+}
+
+#[test]
+fn every_member_gets_an_outcome_when_node_runtime_ends() {
+    let nodes_runtime = runtime();
+    let (one, _two) = nodes_runtime.block_on(NodeFixture::plaintext().pair());
+    let (messenger, ids) = (one.messenger(), ["2", "1"]);
+    let context = nodes_runtime.enter();
+    let replies = messenger.request_each(ids, "news", "");
+    let outcomes = messenger.broadcast(ids, "news", "");
+    drop(context);
+    drop(nodes_runtime);
+    runtime().block_on(async {
+        assert_all_stopped(replies.join_all().await, &ids);
+        assert_all_stopped(outcomes.join_all().await, &ids);
+        assert_all_stopped(messenger.request_all(ids, "news", "").await, &ids);
+    });
+}
+
+#[track_caller]
+fn assert_all_stopped<T>(results: Vec<(MemberId, Result<T, MessageError>)>, ids: &[&str]) {
+    let members: Vec<_> = results.iter().map(|(id, _)| id.as_str()).collect();
+    assert_eq!(members, ids);
+    for (_, result) in results {
+        assert!(matches!(result, Err(MessageError::NodeStopped { .. })));
+    }
 }
 
 /// Returns a runtime with no workers, and room for a single blocking task.
