@@ -8,7 +8,7 @@
 //! | 1. drain | all responsive members have confirmed the drain | accepted |
 //! | 2. close | handlers and outgoing calls have finished | only while a handler is running |
 //! | 3. metadata | all live members have received any recent change | refused |
-//! | 4. shutdown | streams have closed and replies have been delivered | refused |
+//! | 4. shutdown | streams have closed and replies are confirmed | refused |
 //! | 5. announce | enough members have acked the `left` record | refused |
 //!
 //! The metadata step comes after the work because handlers may change metadata, and before the
@@ -16,15 +16,15 @@
 //! deadline, and skips straight to the announcement when it expires.
 //!
 //! A silent member may only be paused, so steps 3 and 4 wait for the member if it could still be
-//! missing recent metadata or replies. Older metadata and replies are assumed to have arrived,
-//! which lets an idle node leave promptly.
+//! missing recent metadata or a reply. Older metadata is assumed to have arrived, and sessions
+//! confirm their replies as they go, which lets an idle node leave promptly.
 
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use tokio::time::{Instant, sleep};
+use tokio::time::{sleep, timeout};
 
 use super::Driver;
 use super::tasks::TaskResult;
@@ -32,10 +32,15 @@ use crate::error::StopReason;
 use crate::state::barrier::{SilentMembers, poll_members};
 use crate::state::shared::NodeState;
 use phalanx_common::Timestamp;
+use phalanx_gossip::member::MemberId;
 use phalanx_protocol::{Membership, PropagationBarrier};
 
 /// How long members get to acknowledge the announcement, on top of the leave's timeout.
 const ANNOUNCE_TIMEOUT_MIN: Duration = Duration::from_millis(500);
+/// How long to wait for a member's death after losing its connection with unconfirmed replies. If
+/// the member lives, no amount of waiting will deliver them.
+const DEATH_TIMEOUT: Duration = Duration::from_secs(10);
+const DEATH_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Tracks a leave in progress, and whether it timed out.
 #[derive(Default)]
@@ -68,6 +73,7 @@ impl Driver {
         self.leave.limit_deadline(self.clock.now() + timeout);
         self.announce_after(sleep(timeout));
         if !std::mem::replace(&mut self.leave.has_begun, true) {
+            self.shared.messaging.handle_leave_started();
             self.feed(Membership::drain);
             let propagated = Arc::clone(&self.leave.propagated_version);
             let shared = Arc::clone(&self.shared);
@@ -96,18 +102,22 @@ impl Driver {
         let streams = shared.messaging.streams();
         let handlers = shared.work.running_handlers();
         let calls = shared.work.operations() + shared.messaging.inbound_calls();
-        let has_work = handlers + calls + streams > 0;
+        let recipients = live_unconfirmed_recipients(shared);
+        let has_work = handlers + calls + streams + recipients.len() > 0;
         let progress = &mut self.leave;
         let is_alone = shared.core().barrier_members().next().is_none();
         let propagated = progress.propagated_version.load(Ordering::Relaxed);
         let unconfirmed_metadata = !is_alone && shared.metadata_version() > propagated;
         if (has_work || unconfirmed_metadata) && !progress.has_timed_out {
             progress.has_timed_out = true;
+            let recipients: Vec<_> = recipients.iter().map(MemberId::as_str).collect();
+            let unconfirmed_replies_to = (!recipients.is_empty()).then(|| recipients.join(","));
             tracing::warn!(
                 handlers,
                 calls,
                 streams,
                 unconfirmed_metadata,
+                unconfirmed_replies_to,
                 "leave timed out; abandoning unfinished work"
             );
             // Cancel the work now, or it could finish during the announcement and contradict the
@@ -128,7 +138,6 @@ impl Driver {
 
 /// Runs steps 1 to 4, up to the announcement.
 async fn prepare(shared: Arc<NodeState>, timeout: Duration, propagated_version: Arc<AtomicU64>) {
-    let began = Instant::now();
     let settled_version = propagated_version.load(Ordering::Relaxed);
     // Silent members can be skipped: they aren't sending work, and at worst get a retryable
     // refusal. Save half the timeout for finishing the work accepted during this step.
@@ -149,9 +158,29 @@ async fn prepare(shared: Arc<NodeState>, timeout: Duration, propagated_version: 
     }
     propagated_version.store(version, Ordering::Relaxed);
 
-    shared.messaging.shutdown(&drained.unconfirmed, began).await;
+    shared.messaging.shutdown(&drained.unconfirmed).await;
+    wait_for_lost_recipients(&shared).await;
     // Another thread may have started a handler just as the node closed.
     shared.work.finish().await;
+}
+
+/// Gives the cluster time to explain a lost connection, since a crashed member's connections close
+/// before it is declared dead.
+async fn wait_for_lost_recipients(shared: &NodeState) {
+    let all_dead = async {
+        while !live_unconfirmed_recipients(shared).is_empty() {
+            sleep(DEATH_POLL_INTERVAL).await;
+        }
+    };
+    let _ = timeout(DEATH_TIMEOUT, all_dead).await;
+}
+
+/// Returns the other live members that may be missing a reply or the end of a stream.
+fn live_unconfirmed_recipients(shared: &NodeState) -> Vec<MemberId> {
+    let recipients = shared.messaging.unconfirmed_recipients();
+    let core = shared.core();
+    let live = core.barrier_members().map(|(id, _)| id);
+    live.filter(|id| recipients.contains(id)).collect()
 }
 
 #[cfg(test)]

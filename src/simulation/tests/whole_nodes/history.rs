@@ -125,6 +125,8 @@ pub(super) struct Life {
     pub(super) metadata_changed_at: Option<Duration>,
     /// For each other node, the latest metadata version that this node's events reported.
     pub(super) metadata_seen: BTreeMap<LifeId, u64>,
+    /// When the node handled each message, and the message's payload id.
+    pub(super) replies: Vec<(Duration, u64)>,
     /// For each burst of slow requests, the period in which it may have been in flight and its
     /// recipient.
     pub(super) bursts: Vec<(Window, NodeId)>,
@@ -223,6 +225,7 @@ impl Life {
             metadata_version: 0,
             metadata_changed_at: None,
             metadata_seen: BTreeMap::new(),
+            replies: Vec::new(),
             bursts: Vec::new(),
             streams: Vec::new(),
             breaches: None,

@@ -1,9 +1,9 @@
 //! Checks that a leave only reports lost work if the history shows a cause for it.
 //!
 //! The warning may only mention handlers, calls or streams if any were active in the last
-//! [`WIND_DOWN_TIME`] ([`DETECTION_TIME`] if the peer stopped or the link wasn't clean). It may only
-//! mention metadata that changed during the leave, in the [`RECENT_METADATA_TIME`] before it, or
-//! while the node had no clean link.
+//! [`WIND_DOWN_TIME`] ([`DETECTION_TIME`] if the peer stopped or the link wasn't clean). The same
+//! goes for replies, counting from any point in the leave. It may only mention metadata that changed
+//! during the leave, in the [`RECENT_METADATA_TIME`] before it, or while the node had no clean link.
 
 use std::time::Duration;
 
@@ -31,7 +31,13 @@ impl Run<'_> {
         let reports_work = ["handlers", "calls", "streams"]
             .iter()
             .any(|name| field(text, name) != Some("0"));
+        let reports_replies = field(text, "unconfirmed_replies_to").is_some();
+        let mut during_leave = (0..)
+            .map(|step| leave.at + secs(step))
+            .take_while(|time| *time < at)
+            .chain([at]);
         let is_false = reports_metadata && !self.has_recent_metadata(leaver, leave)
+            || reports_replies && !during_leave.any(|time| self.has_work(leaver, time))
             || reports_work && !self.has_work(leaver, at);
         is_false.then(|| format!("{who} has no cause to log at {at:?}: {text}"))
     }

@@ -1267,3 +1267,25 @@ fn imitated_view_bugs_break_their_promises() {
         });
     }
 }
+
+/// Requests still reach n3 when it leaves, but its replies are lost.
+#[test]
+fn hiding_lost_replies_breaks_the_promise() {
+    for imitated_bug in [None, Some(Bug::LeaveAlwaysSucceeds)] {
+        for_each_seed([1], async |network| {
+            let setup = Setup {
+                operation_gap_max: Duration::from_millis(50),
+                workload: vec![Request],
+                imitated_bug,
+                ..base()
+            };
+            let faults = "[{at: 9s 500ms, for: 12s, oneway: {from: n3}}, \
+                          {at: 10s, for: 12s, leave: n3}]";
+            let broken = run(network, setup, Some(faults)).await?.verdicts.broken;
+            let is_broken = broken.contains_key(&Promise::LeftMeansDelivered);
+            assert_eq!(is_broken, imitated_bug.is_some(), "{broken:?}");
+            assert!(is_broken || broken.is_empty(), "{broken:?}");
+            Ok(())
+        });
+    }
+}

@@ -81,6 +81,7 @@ pub(super) struct Setup {
 pub(super) enum Bug {
     EmptyViewAfterStop,
     FalseReplicationWarning,
+    LeaveAlwaysSucceeds,
     LongSuspicion,
     ReadyAtFirstPeer,
     ShortFailureTimeout,

@@ -204,6 +204,8 @@ impl Member {
         let id = payload::verify(request.payload());
         let is_new = self.cluster.history.lock().handled.insert((id, self.id));
         assert!(is_new, "message {id} should be handled only once");
+        let now = self.cluster.network.elapsed();
+        self.record(|life| life.replies.push((now, id)));
         payload::new(payload::reply_id(id))
     }
 
