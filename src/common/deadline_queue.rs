@@ -1,12 +1,12 @@
-//! A queue holding at most one deadline per connection.
+//! A queue holding at most one deadline per key.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use phalanx_common::Timestamp;
+use crate::Timestamp;
 
 /// Keyed deadlines, ordered by time.
 #[derive(Debug)]
-pub(super) struct DeadlineQueue<K> {
+pub struct DeadlineQueue<K> {
     by_time: BTreeSet<(Timestamp, K)>,
     by_key: BTreeMap<K, Timestamp>,
 }
@@ -22,30 +22,36 @@ impl<K> Default for DeadlineQueue<K> {
 
 impl<K: Copy + Ord> DeadlineQueue<K> {
     /// Sets the deadline for `key`, replacing any existing one.
-    pub(super) fn set(&mut self, key: K, at: Timestamp) {
-        self.clear(key);
+    pub fn set(&mut self, key: K, at: Timestamp) {
+        if let Some(previous) = self.by_key.insert(key, at) {
+            self.by_time.remove(&(previous, key));
+        }
         self.by_time.insert((at, key));
-        self.by_key.insert(key, at);
     }
 
-    pub(super) fn clear(&mut self, key: K) {
+    /// Removes the deadline for `key`, if there is one.
+    pub fn clear(&mut self, key: K) {
         if let Some(at) = self.by_key.remove(&key) {
             self.by_time.remove(&(at, key));
         }
     }
 
-    pub(super) fn has_expired(&self, key: K, now: Timestamp) -> bool {
+    /// Returns whether `key` has a deadline that is no later than `now`.
+    #[must_use]
+    pub fn has_expired(&self, key: K, now: Timestamp) -> bool {
         self.by_key.get(&key).is_some_and(|at| *at <= now)
     }
 
     /// Removes the earliest deadline if it has expired, returning its key.
-    pub(super) fn pop(&mut self, now: Timestamp) -> Option<K> {
+    pub fn pop(&mut self, now: Timestamp) -> Option<K> {
         let &(_, key) = self.by_time.first().filter(|(at, _)| *at <= now)?;
         self.clear(key);
         Some(key)
     }
 
-    pub(super) fn next(&self) -> Option<Timestamp> {
+    /// Returns the earliest deadline.
+    #[must_use]
+    pub fn next(&self) -> Option<Timestamp> {
         self.by_time.first().map(|(at, _)| *at)
     }
 }
