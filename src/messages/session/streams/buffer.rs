@@ -1,4 +1,4 @@
-//! Buffers for stream data and partially received messages.
+//! Buffers for stream data.
 //!
 //! Small chunks are coalesced to keep memory use close to the number of bytes buffered.
 
@@ -78,46 +78,6 @@ impl ChunkQueue {
         if !self.coalesced.is_empty() {
             self.chunks.push_back(self.coalesced.split().freeze());
         }
-    }
-}
-
-/// Reassembles a message from its segments, allocating only as data actually arrives.
-#[derive(Debug, Default)]
-pub(crate) struct ReassemblyBuffer {
-    bytes: BytesMut,
-}
-
-impl ReassemblyBuffer {
-    pub(crate) fn new(first: &[u8]) -> Self {
-        Self {
-            bytes: first.into(),
-        }
-    }
-
-    pub(crate) fn push(&mut self, segment: &[u8]) {
-        self.bytes.extend_from_slice(segment);
-    }
-
-    pub(crate) fn len(&self) -> usize {
-        self.bytes.len()
-    }
-
-    #[cfg(test)]
-    pub(crate) fn memory_len(&self) -> usize {
-        self.bytes.capacity()
-    }
-
-    pub(crate) fn finish(self) -> Bytes {
-        self.bytes.freeze()
-    }
-}
-
-/// Copies short slices so that keeping them doesn't pin a much larger read buffer.
-pub(crate) fn copy_if_short(bytes: Bytes) -> Bytes {
-    if bytes.len() < COPIED_LEN_MAX {
-        Bytes::copy_from_slice(&bytes)
-    } else {
-        bytes
     }
 }
 
