@@ -58,14 +58,8 @@ impl FairQueue {
         }
     }
 
-    /// Moves a call from queued to in flight.
-    pub(crate) fn start(&mut self, id: u64, subject: &Bytes, len: u32) {
-        self.start_unqueued(subject, len);
-        self.remove(id, subject);
-    }
-
-    /// Records a call that started without being queued.
-    pub(crate) fn start_unqueued(&mut self, subject: &Bytes, len: u32) {
+    /// Counts a call against its subject's share until it finishes.
+    pub(crate) fn start(&mut self, subject: &Bytes, len: u32) {
         let queue = self.by_subject.entry(subject.clone()).or_default();
         queue.in_flight += 1;
         queue.len += u64::from(len);
