@@ -4,6 +4,7 @@ mod buffers;
 mod calls;
 mod fairness;
 mod memory_limits;
+mod progress;
 mod randomized;
 mod streams;
 
