@@ -9,6 +9,7 @@ use bincode::{BorrowDecode, Encode};
 use serde::{Deserialize, Serialize};
 
 use super::{Generation, Incarnation, MemberId, MemberState, MemberVersion};
+use phalanx_common::Hex;
 
 /// What a member publishes about itself. Applications see it through
 /// [`Member`](crate::swim::Member).
@@ -140,7 +141,7 @@ pub struct MetadataDigest(pub [u8; 16]);
 
 impl fmt::Debug for MetadataDigest {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.iter().try_for_each(|byte| write!(f, "{byte:02x}"))
+        write!(f, "{}", Hex(&self.0))
     }
 }
 
@@ -150,7 +151,7 @@ pub struct IdentityDigest(pub [u8; 16]);
 
 impl fmt::Debug for IdentityDigest {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.iter().try_for_each(|byte| write!(f, "{byte:02x}"))
+        write!(f, "{}", Hex(&self.0))
     }
 }
 

@@ -3,6 +3,7 @@
 use std::fmt;
 
 use super::certificate::sha256;
+use phalanx_common::Hex;
 
 /// The SHA-256 hash of a DER-encoded certificate or public key.
 ///
@@ -33,7 +34,7 @@ impl Fingerprint {
 impl fmt::Display for Fingerprint {
     /// Formats the fingerprint as 64 hex digits.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.iter().try_for_each(|byte| write!(f, "{byte:02x}"))
+        write!(f, "{}", Hex(&self.0))
     }
 }
 
