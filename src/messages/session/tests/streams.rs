@@ -344,3 +344,21 @@ fn stop_for_unopened_quic_stream_is_violation() {
     let violation = ProtocolViolationError::Unexpected("Stop");
     assert_eq!(pair.listener.violation(), Some(violation));
 }
+
+#[test]
+fn zero_stream_window_acts_as_one() {
+    let mut pair = SessionPair::new(SessionOptions {
+        stream_window: 0,
+        ..SessionOptions::default()
+    });
+    let id = pair.dialer.session.open_stream(START, "s", LATER).unwrap();
+    pair.deliver();
+    assert!(pair.listener.session.accept_stream(id));
+    pair.deliver();
+    assert_eq!(pair.dialer.session.write_slice(id, b"abc"), Ok(3));
+    for byte in ["a", "b", "c"] {
+        pair.deliver();
+        let read = pair.listener.session.read(id);
+        assert_eq!(read, Ok(ReadOutcome::Bytes(byte.into())));
+    }
+}
