@@ -11,9 +11,10 @@ use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::time::Duration;
 use std::{env, io, process};
 
-use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout};
 
+use phalanx_node::runtime::system::SystemRuntime;
+use phalanx_node::runtime::traits::NodeRuntime;
 use phalanx_node::{AdminHandle, Node};
 
 /// Limits the wait for a notification, so that a stalled systemd can't delay the leave.
@@ -71,7 +72,8 @@ async fn notify(state: &'static str) {
     let Some(socket) = env::var_os("NOTIFY_SOCKET") else {
         return;
     };
-    if let Ok(Err(error)) = spawn_blocking(move || send(&socket, state)).await {
+    let system: &dyn NodeRuntime = &SystemRuntime::default();
+    if let Err(error) = system.unblock(move || send(&socket, state)).await {
         tracing::warn!(%error, "failed to notify systemd; NOTIFY_SOCKET may belong to another \
             service");
     }
