@@ -323,7 +323,7 @@ impl Membership {
             LinkOwner::Accepted | LinkOwner::Messages(..) => {}
             LinkOwner::OutgoingJoin => self.as_joiner().handle_closed(&closed),
             LinkOwner::IncomingJoin => self.as_contact().handle_closed(link),
-            LinkOwner::OldAddress { .. } => self.as_contact().handle_old_address_closed(link),
+            LinkOwner::OldAddress { .. } => self.as_contact().handle_old_address_closed(link, code),
             LinkOwner::DialBack(_) => self.as_contact().handle_dial_back_closed(link, code),
             // This is ignored if the check has already succeeded.
             LinkOwner::Check { check, .. } => self
