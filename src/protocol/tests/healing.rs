@@ -1,4 +1,4 @@
-//! Single-node tests for when partition healing dials the contact points.
+//! Single-node tests for when bootstrapping and partition healing dial the contact points.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -6,6 +6,7 @@ use std::time::Duration;
 use super::{NOW, add_member, addr, dials, make_slow, node, outputs, record};
 use crate::discovery::JoinReason;
 use crate::*;
+use phalanx_common::RefusalCode;
 use phalanx_gossip::member::{Generation, MemberId};
 
 /// Advances time to the healer's next turn, and returns the addresses that it dials.
@@ -49,5 +50,34 @@ fn slow_node_skips_healing_while_join_is_under_way() {
         let link = node.links.assume_authenticated(link, &id, generation);
         node.as_joiner().request_join(&link).unwrap();
         assert_eq!(heal(&mut node), expected);
+    }
+}
+
+#[test]
+fn busy_contact_point_does_not_cancel_backoff() {
+    let (busy, closed) = (addr(2), addr(3));
+    let mut node = node(None);
+    node.join(NOW, &[busy.into(), closed.into()]);
+    let mut dialed = Vec::new();
+    while node.context.now < NOW + Duration::from_secs(30) {
+        let due = dials(&mut node);
+        if due.is_empty() {
+            node.handle_timeout(node.wakeup.unwrap().at);
+        }
+        for (to, link) in due {
+            let code = if to == busy {
+                RefusalCode::Busy
+            } else {
+                RefusalCode::Unreachable
+            };
+            node.handle_link(node.context.now, link, LinkChange::Failed(code));
+            dialed.push((to, node.context.now));
+        }
+    }
+    for addr in [busy, closed] {
+        let times = dialed.iter().filter(|(to, _)| *to == addr);
+        let times: Vec<_> = times.map(|(_, at)| at.saturating_since(NOW)).collect();
+        assert!(times.len() <= 11, "{addr} got {} dials", times.len());
+        assert!(times[1] <= Duration::from_millis(100), "{times:?}");
     }
 }
