@@ -265,7 +265,10 @@ impl Membership {
         }
         if self.local.is_running() {
             let is_joining = self.outgoing.is_under_way();
-            let steps = self.discovery.heal(&mut self.context, is_joining);
+            let is_attempting = |addr| self.outgoing.is_attempting(addr);
+            let steps = self
+                .discovery
+                .heal(&mut self.context, is_joining, is_attempting);
             self.dispatch_discovery(steps);
             self.quorum
                 .probe(&mut self.context, &mut self.requests, &mut self.links);

@@ -15,7 +15,9 @@ fn heal(node: &mut Membership) -> Vec<SocketAddr> {
     node.run_to_quiescence();
     outputs(node);
     let is_joining = node.outgoing.is_under_way();
-    let steps = node.discovery.heal(&mut node.context, is_joining);
+    let steps = node
+        .discovery
+        .heal(&mut node.context, is_joining, |_| false);
     node.dispatch_discovery(steps);
     dials(node).into_iter().map(|(to, _)| to).collect()
 }

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use super::harness::{AdmissionNetwork, ip};
 use super::*;
+use phalanx_gossip::swim::DeathCause;
 
 /// Long enough for the next healing attempt to be due.
 const TURN: Duration = Duration::from_millis(7_500);
@@ -27,7 +28,7 @@ fn heal(world: &mut AdmissionNetwork, minutes: usize) -> Vec<&'static str> {
     for _ in 0..minutes * TURNS_PER_MINUTE {
         world.now += TURN;
         world.with(1, |node| {
-            let steps = node.discovery.heal(&mut node.context, false);
+            let steps = node.discovery.heal(&mut node.context, false, |_| false);
             node.dispatch_discovery(steps);
         });
         world.run();
@@ -81,8 +82,12 @@ fn dead_address_of_live_member_is_joined_once() {
         let mut dead = world.nodes[0].membership.local().record().clone();
         dead.id = MemberId::new("predecessor").unwrap();
         world.with(1, |node| {
-            node.discovery
-                .handle_dead(&mut node.context, &node.identities, &dead)
+            node.discovery.handle_dead(
+                &mut node.context,
+                &node.identities,
+                &dead,
+                DeathCause::Unresponsive,
+            )
         });
         assert_eq!(count(&heal(&mut world, 3), "JoinRequest"), 1);
     }

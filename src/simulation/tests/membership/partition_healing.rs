@@ -71,3 +71,62 @@ fn partition_heals_without_live_contact_point() {
         partition_and_heal(&mut network, [&nodes[1..2], &nodes[2..]])
     });
 }
+
+/// Returns a cluster of four survivors and 60 workers. The only contact point is a worker.
+fn fleet(seed: u64) -> (Network, Vec<NodeId>, Vec<NodeId>) {
+    let options = NetworkOptions {
+        // Match a real node's default.
+        connect_timeout: secs(15),
+        ..NetworkOptions::default()
+    };
+    let (network, mut workers) = formed(64, options, seed);
+    let survivors = workers.split_off(60);
+    (network, survivors, workers)
+}
+
+/// Cuts two survivors off for ten minutes, calling `during` a minute into the partition.
+fn assert_heals_in_time(
+    mut network: Network,
+    survivors: &[NodeId],
+    workers: &[NodeId],
+    during: impl FnOnce(&mut Network),
+) {
+    let (left, right) = (&survivors[..2], [&survivors[2..], workers].concat());
+    let partition = network.add_rule(FaultRule::partition(&[left, &right]));
+    network.run_for(secs(60)).unwrap();
+    during(&mut network);
+    network.run_for(secs(540)).unwrap();
+    network.remove_rule(partition);
+    assert!(!is_converged(&network, survivors));
+    let healed = network.run_until(secs(300), TEN_MS, |it| is_converged(it, survivors));
+    let took = healed.unwrap().expect("the partition should heal");
+    println!("healed after {took:.1?}");
+    assert!(took <= secs(15), "healing took {took:?}");
+}
+
+#[ignore = "takes seconds without --release"]
+#[test]
+fn earlier_deaths_do_not_delay_healing() {
+    for kill in [Network::crash, Network::vanish] {
+        for seed in seeds(1..=SEEDS) {
+            let (mut network, survivors, workers) = fleet(seed);
+            // A crash is only recognised as an exit once the members are connected.
+            network.run_for(secs(70)).unwrap();
+            workers.iter().for_each(|it| kill(&mut network, *it));
+            network.run_for(secs(60)).unwrap();
+            assert_heals_in_time(network, &survivors, &workers, |_| {});
+        }
+    }
+}
+
+#[ignore = "takes seconds without --release"]
+#[test]
+fn crashes_during_partition_do_not_delay_healing() {
+    for seed in seeds(1..=SEEDS) {
+        let (mut network, survivors, workers) = fleet(seed);
+        network.run_for(secs(70)).unwrap();
+        assert_heals_in_time(network, &survivors, &workers, |network| {
+            workers.iter().for_each(|it| network.crash(*it));
+        });
+    }
+}
