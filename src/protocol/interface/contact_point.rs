@@ -6,6 +6,10 @@ use std::str::FromStr;
 
 use phalanx_common::needs_escaping;
 
+/// Maximum number of contact points. A lone node goes through all of them after every dial, so a
+/// round takes quadratic time.
+pub const CONTACT_POINTS_MAX: usize = 1_024;
+
 /// An address used to join a cluster, often called a seed node.
 ///
 /// A contact point is a host name or IP address plus a TCP port, written as `host:port`. IPv6
@@ -20,7 +24,7 @@ pub struct ContactPoint {
     pub port: u16,
 }
 
-/// Error returned when a string can't be parsed as a [`ContactPoint`].
+/// Error returned when a string can't be parsed as a [`ContactPoint`], or there are too many.
 #[derive(Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ContactPointError {
@@ -68,6 +72,16 @@ pub enum ContactPointError {
         /// The URL's scheme.
         scheme: String,
     },
+    /// There are more than 1,024 contact points.
+    #[error(
+        "expected at most {CONTACT_POINTS_MAX} contact points, got {count}; a node only needs a \
+         few, and learns about the other members from them"
+    )]
+    #[non_exhaustive]
+    TooMany {
+        /// The number of contact points that were given.
+        count: usize,
+    },
     /// An IPv6 address is missing its brackets.
     #[error("IPv6 addresses must be enclosed in brackets, as in [::1]:26502")]
     Unbracketed,
@@ -101,6 +115,18 @@ pub enum HostError {
 }
 
 phalanx_common::debug_as_text! { ContactPointError; HostError; }
+
+/// Checks that there are at most [`CONTACT_POINTS_MAX`] contact points.
+///
+/// # Errors
+///
+/// Returns [`ContactPointError::TooMany`] if there are more.
+pub const fn check_count(points: &[ContactPoint]) -> Result<(), ContactPointError> {
+    match points.len() {
+        ..=CONTACT_POINTS_MAX => Ok(()),
+        count => Err(ContactPointError::TooMany { count }),
+    }
+}
 
 /// Validates a host name or IP address, and strips the brackets from an IPv6 address.
 pub fn parse_host(text: &str) -> Result<&str, HostError> {
