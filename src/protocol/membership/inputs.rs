@@ -248,6 +248,7 @@ impl Membership {
         self.context.now = now;
         self.report_late_wakeup();
         self.replication_failures.expire(now);
+        self.broken_links.expire(&self.context);
         self.expire_links();
         if self.local.is_running() {
             self.identities

@@ -26,6 +26,10 @@ impl Membership {
         if let Some(addr) = self.outgoing.addr(link) {
             self.discovery.record_answer(addr);
         }
+        if let Some(LinkOwner::MemberDial(id) | LinkOwner::MessageDial(id)) = self.links.owner(link)
+        {
+            self.broken_links.clear(id);
+        }
     }
 
     /// Starts the handshake on a new connection. The dialer speaks first.
@@ -245,6 +249,7 @@ impl Membership {
     /// Hands a message connection to the driver, unless the peer lost the right to one during the
     /// handshake.
     fn open_message_link(&mut self, link: &AuthenticatedLink) {
+        self.broken_links.clear(&link.peer().id);
         match authorize::messages(&self.certificates(), &self.links, link.id(), link.peer()) {
             Ok(()) => self.links.hand_over(&mut self.context, link),
             Err(code) => self
@@ -339,6 +344,7 @@ impl Membership {
             }
             LinkOwner::MessageDial(id) => {
                 context.emit(MembershipOutput::ConnectFailed { link, code });
+                self.broken_links.record_failure(context, id, code);
                 self.handle_dial_failed(id, &closed);
             }
             LinkOwner::Member(_) => {

@@ -26,6 +26,9 @@ impl Swim {
         else {
             return;
         };
+        if outcome != FallbackProbeOutcome::Failed {
+            self.prober.relayed_only.clear(target);
+        }
         let awaited_by = match purpose {
             PingPurpose::Fallback { probe } => Some(probe),
             _ => None,

@@ -1,6 +1,7 @@
 //! Tests of the `Node` API as an application uses it.
 
 mod backpressure;
+mod broken_links;
 mod diagnosis;
 mod fanout;
 mod following_members;
