@@ -126,6 +126,31 @@ impl LinkSet {
         }
     }
 
+    /// Returns the same links with each node replaced by all of its `stand_ins`.
+    pub(crate) fn expand<'a>(&self, stand_ins: impl Fn(NodeId) -> &'a [NodeId]) -> Self {
+        let all = |nodes: &NodeSet| nodes.iter().flat_map(&stand_ins).copied().collect();
+        match self {
+            Self::Across(NodeGroups(groups)) => Self::Across(groups.iter().map(all).collect()),
+            Self::All => Self::All,
+            Self::Between(one, other) => Self::Between(all(one), all(other)),
+            Self::Into(nodes) => Self::Into(all(nodes)),
+            Self::OneWay { from, to } => Self::OneWay {
+                from: all(from),
+                to: all(to),
+            },
+            Self::OutOf(nodes) => Self::OutOf(all(nodes)),
+            Self::Pairs(pairs) => {
+                let mut links = BTreeSet::new();
+                for (from, to) in pairs {
+                    for from in stand_ins(*from) {
+                        links.extend(stand_ins(*to).iter().map(|to| (*from, *to)));
+                    }
+                }
+                Self::Pairs(links)
+            }
+        }
+    }
+
     /// Returns `true` if the set contains the link from `from` to `to`.
     #[must_use]
     pub fn contains(&self, from: NodeId, to: NodeId) -> bool {

@@ -16,6 +16,7 @@ use tokio::time::sleep;
 use super::Testbed;
 use super::failure::{Failure, FirstFailure};
 use super::processes::current_process;
+use super::roster::{Roster, name};
 use super::run::TestError;
 use crate::model::nodes::NodeId;
 use crate::model::rng::SimRng;
@@ -46,8 +47,8 @@ type ProgramHandles<T> = BTreeMap<NodeId, BoxFuture<'static, Result<T, JoinError
 /// * up to 50 % packet loss and up to 500 ms of latency
 /// * crashes followed by a restart, graceful restarts, and pauses
 ///
-/// No fault lasts longer than 15 s. When a seed fails, [`for_each_seed`](super::for_each_seed)
-/// shrinks the list to the faults needed to reproduce the failure.
+/// When a seed fails, [`for_each_seed`](super::for_each_seed) shrinks the list to the faults needed
+/// to reproduce the failure.
 ///
 /// # Examples
 ///
@@ -71,6 +72,7 @@ pub struct Chaos {
     mean_gap: Duration,
     max_at_once: u32,
     mix: FaultMix,
+    replaces_members: bool,
     replay: Option<String>,
 }
 
@@ -93,6 +95,7 @@ impl Testbed {
             mean_gap: Duration::from_secs(3),
             max_at_once: 2,
             mix: FaultMix::default(),
+            replaces_members: false,
             replay: None,
         }
     }
@@ -140,6 +143,39 @@ impl Chaos {
     /// Sets the maximum number of concurrent faults. Defaults to 2.
     pub const fn max_at_once(mut self, faults: u32) -> Self {
         self.max_at_once = faults;
+        self
+    }
+
+    /// Sets how long a single fault may last. Defaults to 15 s, with a minimum of 100 ms.
+    ///
+    /// Every fault ends within the test's [`duration`](Chaos::duration), so raise that too.
+    pub fn max_fault_duration(mut self, duration: Duration) -> Self {
+        let shortest = *self.mix.durations.start();
+        self.mix.durations = shortest..=duration.max(shortest);
+        self
+    }
+
+    /// Replaces each member that crashes or leaves instead of restarting it, as an autoscaler does.
+    ///
+    /// A replacement has a new id, address and certificate, and its contact points are the members
+    /// that are current when it starts. `n2` is followed by `n2-2`, `n2-3` and so on. In a list of
+    /// faults, `n2` stands for whichever of them is current.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// # mod phalanx { pub(crate) use phalanx_simulation as simulation; }
+    /// # use std::time::Duration;
+    /// # fn example(network: phalanx::simulation::Testbed) {
+    /// let chaos = network
+    ///     .chaos(5)
+    ///     .replace_members()
+    ///     .duration(Duration::from_secs(180))
+    ///     .max_fault_duration(Duration::from_secs(60));
+    /// # }
+    /// ```
+    pub const fn replace_members(mut self) -> Self {
+        self.replaces_members = true;
         self
     }
 
@@ -259,9 +295,17 @@ impl Chaos {
                 return Err("start the chaos test before adding other members".into());
             }
         }
-        let start = |node| {
-            let id = name(node);
-            let started = program(id.clone(), testbed.node(&id));
+        let mut roster = Roster::new(self.members);
+        let start = |roster: &Roster, place| {
+            let node = roster.host(place);
+            let id = testbed.name_of(node);
+            let mut builder = testbed.node(&id);
+            if self.replaces_members {
+                let net = testbed.network.lock();
+                let peers = roster.peers(place).map(|peer| net.addr(peer).into());
+                builder = builder.configure(|config| config.contact_points = peers.collect());
+            }
+            let started = program(id.clone(), builder);
             let starting = Arc::clone(&testbed.starting);
             starting.lock().insert(node);
             testbed.spawn(id, async move {
@@ -279,14 +323,20 @@ impl Chaos {
             })
         };
         let mut handles = ProgramHandles::new();
-        let starts: Vec<_> = NodeId::first(self.members).map(start).collect();
+        let starts: Vec<_> = NodeId::first(self.members)
+            .map(|node| start(&roster, node))
+            .collect();
         for (node, started) in NodeId::first(self.members).zip(starts) {
             handles.insert(node, Box::pin(ready(Ok(started.await?))));
         }
         let begin = Duration::from_secs(testbed.elapsed().as_secs() + 1);
-        let plan = self.plan(begin)?;
+        let mut plan = self.plan(begin)?;
+        if self.replaces_members {
+            roster.add_replacements(testbed, &mut plan);
+        }
         *testbed.chaos_plan.lock() = Some(plan.clone());
-        self.execute(plan, &mut handles, start, shutdown).await?;
+        self.execute(plan, roster, &mut handles, start, shutdown)
+            .await?;
         sleep((begin + self.duration).saturating_sub(testbed.elapsed())).await;
         let mut returned = Vec::new();
         for handle in handles.into_values() {
@@ -358,8 +408,9 @@ impl Chaos {
     async fn execute<T: Send + 'static, G: Future<Output = ()> + Send + 'static>(
         &self,
         plan: RunPlan,
+        mut roster: Roster,
         handles: &mut ProgramHandles<T>,
-        start: impl Fn(NodeId) -> JoinHandle<T>,
+        start: impl Fn(&Roster, NodeId) -> JoinHandle<T>,
         shutdown: impl FnOnce(T) -> G + Clone + Send + 'static,
     ) -> Result<(), TestError> {
         let testbed = &self.testbed;
@@ -367,9 +418,11 @@ impl Chaos {
         let mut exits = BTreeMap::new();
         for step in plan.steps.iter().filter(|step| step.entry.is_some()) {
             sleep(step.at.saturating_sub(testbed.elapsed())).await;
-            let names = |nodes: Vec<NodeId>| nodes.into_iter().map(name);
+            let names =
+                |nodes: Vec<NodeId>| nodes.into_iter().map(|it| testbed.name_of(roster.host(it)));
             match step.action.clone() {
-                FaultAction::AddRule(number, rule) => {
+                FaultAction::AddRule(number, mut rule) => {
+                    rule.links = roster.cover(&rule.links);
                     let rule = testbed.add_rule(rule);
                     if let Some(duration) = plan.rule_duration(number) {
                         testbed.network.lock().set_rule_duration(rule, duration);
@@ -380,14 +433,15 @@ impl Chaos {
                 FaultAction::Blackhole(nodes) => {
                     // The member may have no connections right now, which the plan can't predict.
                     for node in nodes {
-                        testbed.network.lock().blackhole(node);
+                        testbed.network.lock().blackhole(roster.host(node));
                     }
                 }
                 FaultAction::Crash(nodes) => names(nodes).for_each(|id| testbed.crash(id)),
                 FaultAction::Leave(nodes) => {
                     for node in nodes {
                         let handle = handles.remove(&node).ok_or("a member cannot leave twice")?;
-                        exits.insert(node, self.exit_after(node, handle, shutdown.clone()));
+                        let exit = self.exit_after(roster.host(node), handle, shutdown.clone());
+                        exits.insert(node, exit);
                     }
                 }
                 FaultAction::Pause(nodes) => names(nodes).for_each(|id| testbed.pause(id)),
@@ -396,9 +450,10 @@ impl Chaos {
                     for node in nodes {
                         if let Some(exit) = exits.remove(&node).filter(|exit| !exit.is_finished()) {
                             exit.abort();
-                            testbed.kill(node);
+                            testbed.kill(roster.host(node));
                         }
-                        handles.insert(node, Box::pin(start(node)));
+                        roster.advance(node);
+                        handles.insert(node, Box::pin(start(&roster, node)));
                     }
                 }
                 action => {
@@ -419,7 +474,7 @@ impl Chaos {
         shutdown: impl FnOnce(T) -> G + Send + 'static,
     ) -> JoinHandle<()> {
         let testbed = self.testbed.clone();
-        let stopping = testbed.spawn(name(node), async move {
+        let stopping = testbed.spawn(testbed.name_of(node), async move {
             if let Ok(handle) = handle.await {
                 shutdown(handle).await;
             }
@@ -430,11 +485,6 @@ impl Chaos {
             }
         })
     }
-}
-
-/// Returns the member id that a scenario would use for `node`.
-fn name(node: NodeId) -> String {
-    format!("n{}", node.index() + 1)
 }
 
 /// Returns the member that must be running for this fault to apply, if any.

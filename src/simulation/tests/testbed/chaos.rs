@@ -569,3 +569,62 @@ fn timer_slack_delays_only_timers_of_processes() {
         Ok(())
     });
 }
+
+#[test]
+fn replacements_get_new_ids_and_inherit_faults() {
+    for_each_seed([1], async |network| {
+        let starts = Mutex::new(Vec::new());
+        let program = |id, builder: NodeBuilder| {
+            starts.lock().push(id);
+            async { Ok(builder.start().await?) }
+        };
+        let chaos = network.chaos(3).replace_members().replay(
+            "- {at: 3s, for: 10s, isolate: n2}
+             - {at: 4s, for: 1s, crash: n2}
+             - {at: 15s, for: 3s, leave: n2}
+             - {at: 20s, for: 1s, pause: n2}
+             - {at: 22s, restart: {nodes: n1}}",
+        );
+        let observe = async {
+            sleep(secs(8)).await;
+            assert!(!network.can_reach("n2-2", "n1") && network.can_reach("n3", "n1"));
+            sleep(Duration::from_millis(12_500)).await;
+            assert_eq!(network.process_state("n2-3"), ProcessState::Paused);
+        };
+        let (nodes, ()) = tokio::join!(chaos.run(program), observe);
+        let nodes = nodes?;
+        assert_eq!(*starts.lock(), ["n1", "n2", "n3", "n2-2", "n2-3", "n1-2"]);
+        let ids: Vec<_> = nodes.iter().map(|node| node.id().as_str()).collect();
+        assert_eq!(ids, ["n1-2", "n2-3", "n3"]);
+        for node in &nodes {
+            node.wait_until(|live| live.len() == 3).await?;
+        }
+        Ok(())
+    });
+}
+
+#[test]
+fn replaced_fleet_recovers_from_long_faults() {
+    for_each_seed(seeds(1..=20), async |network| {
+        let chaos = network.chaos(4).replace_members().duration(secs(180));
+        let chaos = chaos.max_fault_duration(secs(90)).max_at_once(4);
+        let program = |_, builder: NodeBuilder| async { Ok(builder.start().await?) };
+        let nodes: Vec<Node> = chaos.run(program).await?;
+        let steps = network.chaos_steps();
+        let lasts = |(index, step): (usize, &crate::scenario::PlanStep)| {
+            let end = steps[index..].iter().rfind(|it| it.entry == step.entry)?;
+            step.entry.map(|_| end.at - step.at)
+        };
+        let longest = steps.iter().enumerate().filter_map(lasts).max().unwrap();
+        assert!((secs(16)..=secs(90)).contains(&longest), "{longest:?}");
+
+        sleep(secs(60)).await;
+        for node in &nodes {
+            let members = node.members();
+            let live = members.iter().filter(|it| it.state().is_live());
+            let live: BTreeSet<_> = live.map(|it| it.id()).collect();
+            assert_eq!(live, nodes.iter().map(Node::id).collect());
+        }
+        Ok(())
+    });
+}
