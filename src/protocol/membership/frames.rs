@@ -103,7 +103,7 @@ impl Membership {
                 .handle_check_peers(context, reply_to, from),
             Request::VerifyChain(chain) => {
                 let verified = self.identities.of(from).map(Arc::as_ref);
-                self.connectivity
+                self.renewal_polls
                     .handle_verify_chain(context, reply_to, verified, chain);
             }
             Request::Barrier {

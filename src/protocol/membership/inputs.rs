@@ -235,8 +235,8 @@ impl Membership {
         fault: Option<PeerCheckFailure>,
     ) {
         self.context.now = now;
-        let connectivity = &mut self.connectivity;
-        connectivity.handle_chain_verified(&mut self.context, &self.links, id, fault);
+        self.renewal_polls
+            .handle_chain_verified(&mut self.context, &self.links, id, fault);
         self.run_to_quiescence();
     }
 

@@ -76,7 +76,9 @@ impl Membership {
             RequestOwner::Sync => self.notify_sync(request, progress),
             RequestOwner::Identities => self.notify_identities(request, progress),
             RequestOwner::Metadata => self.notify_metadata(request, progress),
-            RequestOwner::Connectivity => self.notify_connectivity(request, progress),
+            RequestOwner::Connectivity | RequestOwner::Renewal => {
+                self.notify_poll(request, progress)
+            }
             RequestOwner::Barrier(poll) => self.notify_barrier(request, poll, progress),
         }
     }
@@ -229,21 +231,25 @@ impl Membership {
         Ok(())
     }
 
-    fn notify_connectivity(
+    fn notify_poll(
         &mut self,
         request: &PendingRequest,
         progress: Progress,
     ) -> Result<(), ProtocolViolation> {
-        match progress {
+        let outcome = match progress {
             Progress::Replied { reply, .. } => {
                 let Reply::PeerChecks { failure, checks } = reply else {
                     return Err(ProtocolViolation);
                 };
-                let report = failure.map_or(Ok(checks), Err);
-                self.connectivity.handle_outcome(request.id, Ok(report));
+                Ok(failure.map_or(Ok(checks), Err))
             }
-            Progress::Delayed => {}
-            Progress::Failed(code) => self.connectivity.handle_outcome(request.id, Err(code)),
+            Progress::Delayed => return Ok(()),
+            Progress::Failed(code) => Err(code),
+        };
+        if request.owner == RequestOwner::Renewal {
+            self.renewal_polls.handle_outcome(request.id, outcome);
+        } else {
+            self.connectivity.handle_outcome(request.id, outcome);
         }
         Ok(())
     }
