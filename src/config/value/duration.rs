@@ -7,13 +7,17 @@ use fundu::{CustomDurationParser, CustomTimeUnit, Multiplier, TimeUnit};
 
 use phalanx_common::HumanDuration;
 
-/// Parses a duration such as `250ms`, `1.5s` or `1h 30m`.
+/// Parses a duration such as `250ms`, `1.5s`, `1h 30m` or ISO 8601's `PT90S`.
 ///
 /// # Errors
 ///
 /// Returns a message for the user if `text` is invalid or lacks a unit.
 pub fn parse_duration(text: &str) -> Result<Duration, String> {
-    sum_of_terms(text).ok_or_else(|| match text.parse::<u64>() {
+    let time = match text.strip_prefix(['P', 'p']) {
+        Some(period) => iso_terms(&period.to_ascii_lowercase()).and_then(|it| sum_of_terms(&it)),
+        None => sum_of_terms(text),
+    };
+    time.ok_or_else(|| match text.parse::<u64>() {
         Ok(_) => format!("{text} has no unit; use {text}s or {text}ms"),
         Err(_) => format!("expected a duration such as 250ms, 1.5s or 1h 30m, got {text}"),
     })
@@ -44,6 +48,20 @@ static DURATION_PARSER: LazyLock<CustomDurationParser> = LazyLock::new(|| {
         .disable_infinity()
         .build()
 });
+
+/// Rewrites the part after an ISO 8601 duration's `P` in the usual syntax, as in `1dt2h` to `1d2h`.
+///
+/// Years and months are refused, since they have no fixed length and `P1M` is often meant as `PT1M`.
+fn iso_terms(period: &str) -> Option<String> {
+    let (date, time) = period.split_once('t').unwrap_or((period, ""));
+    let has_units = |terms: &str, allowed: &str| {
+        let mut allowed = allowed.chars();
+        let mut units = terms.split_inclusive(char::is_alphabetic);
+        units.all(|term| term.len() > 1 && allowed.any(|unit| term.ends_with(unit)))
+    };
+    (has_units(date, "wd") && has_units(time, "hms"))
+        .then(|| format!("{date}{time}").replace(',', "."))
+}
 
 /// Parses a sum of terms such as `1h 30m`, ignoring whitespace.
 fn sum_of_terms(text: &str) -> Option<Duration> {
@@ -109,7 +127,7 @@ mod tests {
             assert_eq!(parse_duration(text), Ok(expected), "{text}");
         }
         let invalid =
-            "|s|10|1m 30|-1s|+1s|.5s|1.s|1.2.3s|1e3s|inf|1S|1M|1x|1m, 30s|1s ago|1:30|PT1S";
+            "|s|10|1m 30|-1s|+1s|.5s|1.s|1.2.3s|1e3s|inf|1S|1M|1x|1m, 30s|1s ago|1:30|P1M";
         for text in invalid.split('|').chain(["1m s", "99999999999999999999s"]) {
             assert!(parse_duration(text).is_err(), "{text}");
         }

@@ -20,34 +20,18 @@ pub(crate) fn boolean(text: &str) -> Option<bool> {
 }
 
 /// Like [`parse_duration`], but also accepts the forms found in Zeebe's files: a bare number of
-/// milliseconds, ISO 8601, upper-case units and a leading plus sign.
+/// milliseconds, upper-case units and a leading plus sign.
 pub(crate) fn duration(text: &str) -> Option<Duration> {
     if let Some(millis) = integer(text) {
         return millis.try_into().ok().map(Duration::from_millis);
     }
     let text = text.strip_prefix('+').unwrap_or(text).to_ascii_lowercase();
-    match text.strip_prefix('p') {
-        Some(period) => parse_duration(&iso_terms(period)?).ok(),
-        None => parse_duration(&text).ok(),
-    }
-}
-
-/// Rewrites the part after an ISO 8601 duration's `P` in the usual syntax, as in `1dt2h` to `1d2h`.
-///
-/// Years and months are refused, since they have no fixed length and `P1M` is often meant as `PT1M`.
-fn iso_terms(period: &str) -> Option<String> {
-    let (date, time) = period.split_once('t').unwrap_or((period, ""));
-    let has_units = |terms: &str, allowed: &str| {
-        let mut allowed = allowed.chars();
-        let mut units = terms.split_inclusive(char::is_alphabetic);
-        units.all(|term| term.len() > 1 && allowed.any(|unit| term.ends_with(unit)))
-    };
-    (has_units(date, "wd") && has_units(time, "hms"))
-        .then(|| format!("{date}{time}").replace(',', "."))
+    parse_duration(&text).ok()
 }
 
 /// Parses a size such as `4MB`, `512kb` or `1Gi`. A bare number means bytes.
-pub(crate) fn size(text: &str) -> Option<u64> {
+#[must_use]
+pub fn size(text: &str) -> Option<u64> {
     let compact: String = text.chars().filter(|c| !c.is_whitespace()).collect();
     let (number, unit) = split_unit(&compact)?;
     let unit = match unit.to_ascii_uppercase().split_once('I') {

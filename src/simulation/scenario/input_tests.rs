@@ -41,6 +41,8 @@ fn ordinary_spellings_equal_clean_ones() {
             link("queue: 8KB, mtu: 1024"),
         ),
         (link("both_ways: Yes"), link("both_ways: true")),
+        (format!("---\n# generated\n---\n{}---\n", top("")), top("")),
+        (link("latency: PT0.5S"), link("latency: 500ms")),
         (nodes("tls: on"), nodes("tls: true")),
         (nodes("tls: 'false'"), nodes("tls: false")),
         (group("tls: no"), group("tls: false")),
@@ -63,6 +65,13 @@ fn ambiguous_values_name_the_cause() {
     );
     assert_refused(&with_certificate("trusts: a"), "expected a list");
     assert_refused(&with_certificate("shared: maybe"), "expected true or false");
+    assert_refused("# nodes: {count: 1}", "the scenario is empty");
+    assert_refused("nodes:\n\u{a0}\u{a0}count: 1", "a.yaml:2: found a no-break");
+    assert_refused("nodes.count=3", ".properties");
+    assert_refused(
+        "nodes: {count: 1}\n---\nnodes: {count: 2}",
+        "second document",
+    );
     assert_refused("nodes: {count: 1}\nexpect:\n", "expect is empty");
 }
 
@@ -118,14 +127,14 @@ fn limits_apply_to_the_whole_scenario() {
 
 #[test]
 fn settings_are_limited_over_all_groups() {
-    let groups = |count| "{name: a, count: 1}, ".repeat(count);
+    let groups = |count| "{name: a, count: 1, config: {}}, ".repeat(count);
     let name = |len| format!("{{zeebe.broker.cluster.clusterName: {}}}", "a".repeat(len));
     let restarts = format!("{{at: 1s, restart: {{nodes: n1, config: {}}}}}, ", name(1)).repeat(100);
     let text = format!(
         "nodes: {{groups: [{}]}}\ntimeline: [{restarts}]",
         groups(100)
     );
-    assert_refused(&text, "10000 sets of settings");
+    assert_refused(&text, "2000 sets of settings");
     let text = format!(
         "nodes: {{groups: [{}], config: {}}}",
         groups(200),
@@ -141,6 +150,7 @@ fn large_scenarios_within_the_limits_load() {
     for text in [
         timeline(10_000, "at: 1s, isolate: n2", 1),
         timeline(3, flood, 3),
+        timeline(3, "at: 1s, reset: *a", 200).replacen("*a", "&a n1", 1),
         timeline(3, &negations, 1),
         timeline(3, "at: 1s, crash: n1, for: 9999y", 1) + "duration: 1m",
     ] {

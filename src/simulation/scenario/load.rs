@@ -1,5 +1,6 @@
 //! Loads a scenario, fills in its defaults and pairs it with a seed.
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -159,8 +160,18 @@ impl LoadedScenario {
         let mut recovery_time = Duration::ZERO;
         let mut failed_probe_time = Duration::ZERO;
         let mut uses_tls = Vec::new();
+        // Groups without a `config` of their own only need to be checked once per role and mode.
+        let inherited_layers = usize::from(scenario.nodes.config.is_some());
+        let mut modes = BTreeSet::new();
+        let distinct: Vec<_> = node_table
+            .groups()
+            .map(|(_, member)| member)
+            .filter(|member| {
+                member.config.len() > inherited_layers || modes.insert((member.role, member.tls))
+            })
+            .collect();
         for overrides in scenario.restart_configs().map(Some).chain([None]) {
-            for (_, member) in node_table.groups() {
+            for member in &distinct {
                 let settings = member.settings(overrides, file)?;
                 if let Some(message) = node_table.find_unknown_voter(&settings) {
                     let config = overrides.or_else(|| member.config.last());

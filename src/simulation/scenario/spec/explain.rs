@@ -41,6 +41,9 @@ pub(super) fn explain(error: &YamlError, text: &str, root: &str) -> ScenarioLine
             expected: "sequence start",
             ..
         } => "expected a list, as in [a, b]".to_owned(),
+        YamlError::MultipleDocuments { .. } => {
+            "unexpected second document; give each scenario its own file".to_owned()
+        }
         error => {
             let text = error.render_with_formatter(&UserMessageFormatter);
             let end = text.rfind(" at line ").unwrap_or(text.len());

@@ -27,7 +27,7 @@ const FAULTS_MAX: u128 = 200_000;
 const DATAGRAMS_MAX: u128 = 100_000;
 const NODE_SELECTIONS_MAX: u128 = 5_000_000;
 const TIMELINE_SIZE_MAX: u128 = 256 << 20;
-const SETTINGS_VARIANTS_MAX: u128 = 10_000;
+const SETTINGS_VARIANTS_MAX: u128 = 2_000;
 const SETTINGS_SIZE_MAX: u128 = 16 << 20;
 
 /// Checks a run's length, whether the file sets it or not.
@@ -46,10 +46,11 @@ pub(super) fn check_groups(scenario: &Scenario) -> Result<(), String> {
     let nodes = &scenario.nodes;
     let groups = nodes.groups.len().max(1) as u128;
     let layers = 1 + scenario.restart_configs().count() as u128;
-    if groups * layers > SETTINGS_VARIANTS_MAX {
+    let configured = nodes.groups.iter().filter(|it| it.config.is_some()).count() as u128;
+    if (1 + configured) * layers > SETTINGS_VARIANTS_MAX {
         return Err(format!(
             "groups and restarts combine into more than {SETTINGS_VARIANTS_MAX} sets of settings; \
-             use fewer groups, or fewer restarts with `config`"
+             give fewer of them a `config`"
         ));
     }
     let inherited = memory_of(&(&nodes.config, &nodes.certificate, &nodes.contacts));

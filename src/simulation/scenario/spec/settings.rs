@@ -337,6 +337,10 @@ mod tests {
             "cluster.clusterName: 'no'",
             "cluster.clusterName: '007'",
             "cluster.clusterName: '2026_1'",
+            "cluster.clusterName: '1.10'",
+            "cluster.clusterName: '12e3'",
+            "cluster.clusterName: '0x1F'",
+            "cluster.clusterName: 'True'",
         ] {
             let quoted = format!("zeebe.broker.{setting}");
             let expected = simulated(true, &quoted).unwrap();

@@ -89,17 +89,7 @@ impl TryFrom<String> for ByteSize {
     type Error = String;
 
     fn try_from(text: String) -> Result<Self, String> {
-        let units = [
-            ("kb", 1 << 10),
-            ("kib", 1 << 10),
-            ("mb", 1 << 20),
-            ("mib", 1 << 20),
-            ("gb", 1 << 30),
-            ("gib", 1 << 30),
-            ("b", 1),
-            ("", 1),
-        ];
-        let bytes = with_unit(&text, &units).and_then(|bytes| usize::try_from(bytes).ok());
+        let bytes = phalanx_config::parse_size(&text).and_then(|bytes| usize::try_from(bytes).ok());
         let invalid = || format!("expected a size such as 512, 8KB or 1MB, got {text}");
         bytes.map(Self).ok_or_else(invalid)
     }

@@ -24,7 +24,9 @@ impl Scenario {
         if let Json::Object(entries) = &mut written {
             entries.retain(|_, value| *value != json!([]) && *value != json!({}));
         }
-        serde_saphyr::to_string(&written).expect("JSON is a subset of YAML")
+        // Quotes keep special spaces in a value from looking like broken indentation.
+        let options = serde_saphyr::ser_options! { prefer_block_scalars: false };
+        serde_saphyr::to_string_with_options(&written, options).expect("JSON is a subset of YAML")
     }
 }
 
