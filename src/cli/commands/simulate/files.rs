@@ -1,11 +1,13 @@
 //! Finds and loads scenario files. A directory expands to all the `.yaml` files below it, sorted by
 //! name.
 
+use std::collections::HashSet;
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use super::printable;
 use crate::term::output::one_line;
 use phalanx_config::MembershipSetting;
 use phalanx_simulation::scenario::LoadedScenario;
@@ -18,7 +20,7 @@ pub(super) fn load(
     let mut scenarios = Vec::new();
     let mut problems = Vec::new();
     for path in paths {
-        match files_below(path) {
+        match files_below(path, &mut HashSet::new()) {
             Ok(files) if files.is_empty() => problems.push(no_scenarios_message(path)),
             Ok(files) => {
                 for file in files {
@@ -28,7 +30,7 @@ pub(super) fn load(
                     }
                 }
             }
-            Err(error) => problems.push(format!("cannot read {}: {error}", path.display())),
+            Err(problem) => problems.push(problem),
         }
     }
     if problems.is_empty() {
@@ -40,26 +42,40 @@ pub(super) fn load(
 
 /// Reports that a directory contains no scenarios, with a hint if it has `.yml` files.
 fn no_scenarios_message(path: &Path) -> String {
-    let path_shown = path.display();
+    let path_shown = printable(path);
     let mut files = visible_entries(path).into_iter().flatten();
     match files.find(|file| has_extension(file, "yml")) {
         Some(file) => format!(
             "no .yaml files in {path_shown}; rename {} to {}",
-            file.display(),
-            file.with_extension("yaml").display()
+            printable(&file),
+            printable(&file.with_extension("yaml"))
         ),
         None => format!("no .yaml files in {path_shown}"),
     }
 }
 
-fn files_below(path: &Path) -> io::Result<Vec<PathBuf>> {
-    if !fs::metadata(path)?.is_dir() {
+/// Skips the directories in `visited`, since links can lead back to them.
+fn files_below(path: &Path, visited: &mut HashSet<PathBuf>) -> Result<Vec<PathBuf>, String> {
+    let unreadable = |error| format!("cannot read {}: {error}", printable(path));
+    if !fs::metadata(path).map_err(unreadable)?.is_dir() {
         return Ok(vec![path.to_owned()]);
     }
     let mut files = Vec::new();
-    for entry in visible_entries(path)? {
-        if entry.is_dir() || has_extension(&entry, "yaml") {
-            files.extend(files_below(&entry)?);
+    if !visited.insert(fs::canonicalize(path).map_err(unreadable)?) {
+        return Ok(files);
+    }
+    for entry in visible_entries(path).map_err(unreadable)? {
+        let is_scenario = has_extension(&entry, "yaml");
+        // Opening a named pipe would wait for a writer.
+        if is_scenario
+            && entry
+                .metadata()
+                .is_ok_and(|it| !it.is_file() && !it.is_dir())
+        {
+            return Err(format!("{} is not a regular file", printable(&entry)));
+        }
+        if is_scenario || entry.is_dir() {
+            files.extend(files_below(&entry, visited)?);
         }
     }
     Ok(files)

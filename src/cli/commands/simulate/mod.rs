@@ -15,7 +15,7 @@ mod report;
 mod seed_sweep;
 
 use std::fs;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::str::FromStr;
 
 use serde_json::json;
@@ -39,7 +39,7 @@ pub(crate) struct SimulateArgs {
     /// `ZEEBE_…` variables, override the scenario's. Its other settings are ignored.
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
-    /// Number of threads (default: one per CPU).
+    /// Number of threads, up to the default of one per CPU.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..))]
     jobs: Option<u16>,
     /// Run large scenarios with every seed, not just the first.
@@ -81,7 +81,8 @@ impl FromStr for SeedRange {
     fn from_str(text: &str) -> Result<Self, String> {
         let (first, last) = text.split_once("..").unwrap_or((text, text));
         let seed = |text: &str| {
-            text.parse()
+            text.trim()
+                .parse()
                 .map_err(|_| format!("invalid seed {text:?}; expected a number or range like 1..5"))
         };
         let first = seed(first)?;
@@ -109,10 +110,11 @@ pub(crate) fn run(args: &SimulateArgs) -> CommandResult {
     }
     let scenarios = files::load(&args.files, &overrides.settings)
         .map_err(|problems| CommandError::all(ExitStatus::Usage, problems))?;
+    seed_sweep::check_run_count(&scenarios, args).map_err(CommandError::usage)?;
     if args.check {
         let list = scenarios
             .iter()
-            .map(|loaded| json!({ "scenario": loaded.scenario.name, "file": loaded.file }));
+            .map(|loaded| json!({ "scenario": loaded.scenario.name, "file": loaded.file.to_string_lossy() }));
         return match args.format {
             OutputFormat::Human => print(&format!("valid scenarios: {}", scenarios.len())),
             OutputFormat::Json => print_json(&list.collect::<Vec<_>>()),
@@ -130,9 +132,12 @@ pub(crate) fn run(args: &SimulateArgs) -> CommandResult {
     reporter.finish(&jobs)
 }
 
+fn printable(path: &Path) -> String {
+    escape_line(&path.to_string_lossy())
+}
+
 #[cfg(test)]
 mod tests {
-    use std::path::Path;
     use std::process::ExitCode;
     use std::sync::Arc;
 

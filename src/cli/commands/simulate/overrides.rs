@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use crate::term::output::report_warnings;
-use phalanx_common::escape_line;
+use phalanx_common::{escape_line, shell_quote};
 use phalanx_config::schema::{self, SettingKey};
 use phalanx_config::{
     ConfigError, LOG_LEVEL_VARIABLE, MembershipSetting, environment, load_membership,
@@ -32,15 +32,13 @@ impl Overrides {
         let (settings, warnings) = load_membership(file, environment())?;
         report_warnings(&warnings);
         let assignment = |key: &SettingKey| {
-            // An empty variable sets nothing, but still hides the file's value.
-            let setting = settings.iter().find(|setting| key.is(setting.spec));
-            let value = setting.map_or("", |setting| &setting.value);
-            format!("{}={value}", key.variable)
+            let setting = settings.iter().find(|setting| key.is(setting.spec))?;
+            Some(format!("{}={}", key.variable, shell_quote(&setting.value)))
         };
         let variables = environment()
             .filter_map(|(name, _)| schema::find_key(&name))
             .filter(|key| is_overridable(key))
-            .map(assignment)
+            .filter_map(assignment)
             .collect();
         Ok(Self {
             settings,
@@ -74,24 +72,21 @@ impl Overrides {
         let mut words = self.variables.clone();
         words.push(format!(
             "phalanx simulate {} --seeds {seed}",
-            quote(scenario)
+            argument(scenario)
         ));
         if let Some(file) = &self.file {
-            words.push(format!("--config {}", quote(file)));
+            words.push(format!("--config {}", argument(file)));
         }
         words.join(" ")
     }
 }
 
-/// Quotes a path if a shell would otherwise split or expand it.
-fn quote(path: &Path) -> String {
-    let text = path.to_string_lossy();
-    let is_plain =
-        |c: char| c.is_alphanumeric() || std::path::is_separator(c) || "-_.:".contains(c);
-    if text.chars().all(is_plain) {
-        text.into_owned()
+/// Quotes a path, making sure that it can't be mistaken for a flag.
+fn argument(path: &Path) -> String {
+    if path.as_os_str().as_encoded_bytes().starts_with(b"-") {
+        shell_quote(Path::new(".").join(path))
     } else {
-        format!("'{}'", text.replace('\'', r"'\''"))
+        shell_quote(path)
     }
 }
 

@@ -7,19 +7,20 @@ use std::path::Path;
 
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 
+use super::printable;
 use super::seed_sweep::{SeedRun, SeedRunResult};
-use phalanx_common::{escape_line, needs_escaping};
+use phalanx_common::needs_escaping;
 use phalanx_simulation::report::{
     FaultImpact, HtmlReportMeta, IndexedRun, index_page, is_index_page, page,
 };
 use phalanx_simulation::scenario::{RunOutcome, ScenarioCase, SimRunner};
 
-/// Leaves room for a number, the seed and the extension in a file name of 255 bytes.
+/// Leaves room for a number, the seed and a suffix in a file name of 255 bytes.
 const STEM_LEN_MAX: usize = 200;
 
 const RESERVED_IN_URLS: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_');
 
-/// Gives each scenario's reports a file name that no other scenario's have.
+/// Gives each scenario's reports and minimised copies a file name that no other scenario's have.
 #[derive(Debug, Default)]
 pub(super) struct PageNames {
     /// How many scenarios have asked for each stem. Keys are lowercase, since many file systems
@@ -138,10 +139,6 @@ impl PageIndex {
             }
         }
     }
-}
-
-fn printable(path: &Path) -> String {
-    escape_line(&path.to_string_lossy())
 }
 
 #[cfg(test)]

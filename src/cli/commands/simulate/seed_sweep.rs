@@ -23,10 +23,15 @@ use phalanx_simulation::scenario::{
 /// The largest cluster for which the HTML report shows individual messages.
 const NODES_WITH_MESSAGES_MAX: usize = 64;
 
+/// Applies to all scenarios and seeds together.
+const RUNS_MAX: u128 = 1_000_000;
+
 /// A job that runs one scenario with one seed.
 #[derive(Debug)]
 pub(super) struct SeedRun {
     pub(super) loaded: Arc<LoadedScenario>,
+    /// How the names of the scenario's output files begin.
+    pub(super) stem: Arc<str>,
     pub(super) seed: u64,
     pub(super) replay_command: String,
     /// Whether this is the scenario's last seed.
@@ -48,6 +53,29 @@ pub(super) struct SeedRunResult {
     pub(super) page: Option<io::Result<()>>,
 }
 
+/// Refuses a sweep whose jobs and results wouldn't fit in memory.
+pub(super) fn check_run_count(
+    scenarios: &[Arc<LoadedScenario>],
+    args: &SimulateArgs,
+) -> Result<(), String> {
+    let seeds = |loaded| u128::from(last_seed(loaded, args) - args.seeds.first) + 1;
+    let runs: u128 = scenarios.iter().map(Arc::as_ref).map(seeds).sum();
+    if runs > RUNS_MAX {
+        return Err(format!(
+            "--seeds asks for {runs} runs, but the limit is {RUNS_MAX}; use a smaller range"
+        ));
+    }
+    Ok(())
+}
+
+fn last_seed(loaded: &LoadedScenario, args: &SimulateArgs) -> u64 {
+    if args.large || loaded.scenario.cost == ScenarioCost::Quick {
+        args.seeds.last
+    } else {
+        args.seeds.first
+    }
+}
+
 /// Lists all jobs in the order they will be reported.
 pub(super) fn plan_jobs(
     scenarios: &[Arc<LoadedScenario>],
@@ -57,16 +85,12 @@ pub(super) fn plan_jobs(
     let mut jobs = Vec::new();
     let mut page_names = PageNames::default();
     for loaded in scenarios {
-        let stem = page_names.claim(&loaded.scenario.name);
-        let is_quick = loaded.scenario.cost == ScenarioCost::Quick;
-        let last = if args.large || is_quick {
-            args.seeds.last
-        } else {
-            args.seeds.first
-        };
+        let stem: Arc<str> = page_names.claim(&loaded.scenario.name).into();
+        let last = last_seed(loaded, args);
         jobs.extend((args.seeds.first..=last).map(|seed| {
             SeedRun {
                 loaded: Arc::clone(loaded),
+                stem: Arc::clone(&stem),
                 seed,
                 replay_command: overrides.replay_command(&loaded.file, seed),
                 is_last: seed == last,
@@ -87,8 +111,10 @@ pub(super) fn run_all(
     args: &SimulateArgs,
     mut on_result: impl FnMut(&SeedRun, SeedRunResult),
 ) {
-    let processors = || thread::available_parallelism().map_or(1, NonZero::get);
-    let threads = args.jobs.map_or_else(processors, usize::from);
+    let processors = thread::available_parallelism().map_or(1, NonZero::get);
+    let threads = args
+        .jobs
+        .map_or(processors, |jobs| processors.min(jobs.into()));
     let next_index = AtomicUsize::new(0);
     let (sender, results) = mpsc::channel();
     thread::scope(|scope| {

@@ -570,3 +570,87 @@ fn hidden_files_are_not_scenarios() {
     assert_eq!(run.stdout, "valid scenarios: 1\n", "{}", run.stderr);
     assert_eq!(files_below(dir.path(), "yaml"), [dir.path().join("a.yaml")]);
 }
+
+#[test]
+fn huge_seed_range_is_refused() {
+    let dir = TempDir::new().unwrap();
+    fs::write(dir.path().join("a.yaml"), "nodes: {count: 1}").unwrap();
+    let run = simulate(
+        dir.path(),
+        &["a.yaml", "--seeds", &format!("0..{}", u64::MAX)],
+    );
+    assert_eq!(run.code, 2, "{}", run.stderr);
+    assert!(run.stderr.contains("limit is 1000000"), "{}", run.stderr);
+}
+
+#[test]
+fn scenario_may_be_utf16() {
+    let dir = TempDir::new().unwrap();
+    let units = "\u{feff}nodes:\r\n  count: 1\r\n---\r\n".encode_utf16();
+    let bytes: Vec<_> = units.flat_map(u16::to_le_bytes).collect();
+    fs::write(dir.path().join("a.yaml"), bytes).unwrap();
+    let run = simulate(dir.path(), &["a.yaml"]);
+    assert_eq!(run.code, 0, "{}", run.stderr);
+}
+
+#[cfg(unix)]
+#[test]
+fn linked_directories_are_read_once() {
+    let dir = TempDir::new().unwrap();
+    fs::write(dir.path().join("a.yaml"), "nodes: {count: 1}").unwrap();
+    for name in ["here", "again"] {
+        std::os::unix::fs::symlink(".", dir.path().join(name)).unwrap();
+    }
+    let run = simulate(dir.path(), &[".", "--check"]);
+    assert_eq!(run.stdout, "valid scenarios: 1\n", "{}", run.stderr);
+}
+
+#[test]
+fn namesakes_are_minimised_into_separate_files() {
+    let dir = TempDir::new().unwrap();
+    for folder in ["a", "b"] {
+        fs::create_dir(dir.path().join(folder)).unwrap();
+        let file = dir.path().join(folder).join("planted.yaml");
+        fs::write(file, FAILING_SCENARIO).unwrap();
+    }
+    simulate(dir.path(), &["a", "b"]);
+    for file in ["planted-seed-1-shrunk.yaml", "planted~2-seed-1-shrunk.yaml"] {
+        assert_eq!(simulate(dir.path(), &[file, "--no-shrink"]).code, 1);
+    }
+}
+
+#[cfg(target_os = "linux")]
+#[test]
+fn suggested_commands_survive_any_file_name_and_value() {
+    use std::ffi::OsStr;
+    use std::os::unix::ffi::OsStrExt;
+
+    let dir = TempDir::new().unwrap();
+    let scenario = r#"
+nodes: {count: 2}
+timeline: [{at: 5s, metadata: {nodes: n1, key: role, value: "a\nb: \e"}}]
+expect: {finally: [{after: 5s, metadata: {who: n1, key: role}}]}
+"#;
+    let name = OsStr::from_bytes(b"it's $x\n\x1b[2J\xff.yaml");
+    fs::write(dir.path().join(name), scenario).unwrap();
+    assert_eq!(
+        simulate(dir.path(), &[".", "--check", "-o", "json"]).code,
+        0
+    );
+
+    let run = simulate(dir.path(), &["."]);
+    assert!(!(run.stdout + &run.stderr).contains('\x1b'));
+    let lines = run.stderr.lines();
+    let commands: Vec<_> = lines.filter_map(|it| it.split_once(": phalanx ")).collect();
+    assert_eq!(commands.len(), 2, "{}", run.stderr);
+    for (_, arguments) in commands {
+        let output = isolated_command("bash")
+            .args(["-c", &format!("\"$0\" {arguments} --no-shrink")])
+            .arg(env!("CARGO_BIN_EXE_phalanx"))
+            .current_dir(dir.path())
+            .output()
+            .unwrap();
+        let stderr = String::from_utf8(output.stderr).unwrap();
+        assert!(stderr.contains(r"role as a\nb: \u{1b}"), "{stderr}");
+    }
+}
