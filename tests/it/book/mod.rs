@@ -7,6 +7,7 @@ mod examples;
 mod failed_steps;
 mod kubernetes;
 mod leaked_ca;
+mod limits;
 mod links;
 mod mutual_tls;
 mod page;

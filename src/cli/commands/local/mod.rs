@@ -53,7 +53,7 @@ const LEAVING: &str = "waiting for the nodes to leave; press Ctrl-C to kill them
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct LocalClusterArgs {
-    /// Number of nodes.
+    /// Number of nodes, 1 to 100.
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u16).range(1..=100))]
     nodes: u16,
     /// Enable TLS with generated certificates.
