@@ -43,8 +43,8 @@ mod tests {
     #[test]
     fn bash_reads_back_any_word() {
         use std::os::unix::ffi::OsStrExt;
-        use std::process::Command;
 
+        use phalanx_test_support::isolated_command;
         use proptest::prelude::*;
         use proptest::strategy::ValueTree;
         use proptest::test_runner::TestRunner;
@@ -65,7 +65,10 @@ mod tests {
             expected.extend(word);
             expected.push(0);
         }
-        let output = Command::new("bash").args(["-c", &script]).output().unwrap();
+        let output = isolated_command("bash")
+            .args(["-c", &script])
+            .output()
+            .unwrap();
         assert_eq!(output.stdout, expected);
     }
 }
