@@ -208,7 +208,7 @@ impl QuorumTracker {
                 member.state().is_live()
             };
             if is_probed {
-                context.swim.ping_voter(now, &voter.id);
+                context.swim.ping_member(now, &voter.id);
                 if !has_acked_ping {
                     let owner = RequestOwner::Quorum { sent_at: now };
                     requests.start(

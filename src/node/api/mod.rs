@@ -10,6 +10,8 @@ mod fault_injection;
 pub(crate) mod live_view;
 pub(crate) mod member_changes;
 pub(crate) mod quorum;
+pub(crate) mod reachability;
+pub(crate) mod status_receiver;
 
 use std::panic::Location;
 

@@ -1,12 +1,10 @@
 //! Tells the application whether this node can reach a majority of the voters.
 
-use tokio::sync::{oneshot, watch};
+use tokio::sync::oneshot;
 
 use super::node::Node;
-use super::traced_wait;
-use crate::error::NodeStopped;
+use super::status_receiver::StatusReceiver;
 use crate::state::command::DriverCommand;
-use crate::state::shared::{NodeStatus, wait_stopped};
 use phalanx_protocol::{EnvironmentChange, Membership, QuorumStatus};
 
 impl Node {
@@ -14,12 +12,15 @@ impl Node {
     /// voters.
     ///
     /// Check this before each action that only the majority side of a partition may take. The
-    /// result is accurate even immediately after the process has been paused.
+    /// result is accurate even immediately after the process has been paused or the machine
+    /// suspended, unless the machine's wall clock stopped too.
     ///
     /// Voters are configured with [`NodeBuilder::voters`](crate::NodeBuilder::voters), and without
     /// them the status is always [`QuorumStatus::Unknown`]. A node that isn't a voter doesn't poll
     /// the voters until you first ask for its quorum status, so its first result is
     /// [`QuorumStatus::Unknown`] too. A stopped node reports [`QuorumStatus::Minority`].
+    ///
+    /// If your members have no fixed ids, use [`Node::reachability`] instead.
     ///
     /// # Examples
     ///
@@ -37,9 +38,10 @@ impl Node {
     #[must_use]
     pub fn quorum(&self) -> QuorumStatus {
         self.start_quorum_tracking();
-        let is_stopped = self.shared.status.borrow().stop_reason.is_some();
-        if is_stopped {
+        if self.shared.is_stopped() {
             QuorumStatus::Minority
+        } else if self.shared.suspension.is_unnoticed(&self.shared.clock) {
+            QuorumStatus::Unknown
         } else {
             self.shared.core().quorum().status(self.shared.clock.now())
         }
@@ -65,10 +67,7 @@ impl Node {
     #[must_use]
     pub fn watch_quorum(&self) -> QuorumReceiver {
         self.start_quorum_tracking();
-        let mut latest = self.shared.quorum.subscribe();
-        latest.mark_changed();
-        let progress = self.shared.status.subscribe();
-        QuorumReceiver { latest, progress }
+        StatusReceiver::new(&self.shared, self.shared.quorum.subscribe())
     }
 
     /// Starts polling the voters, or warns if there are none.
@@ -91,83 +90,4 @@ impl Node {
 }
 
 /// Watches a node's quorum status for changes. Created by [`Node::watch_quorum`].
-///
-/// A slow reader may skip intermediate values but will always see the latest. Every method returns
-/// a copy, so holding on to a result can't block the node. The receiver doesn't keep the node
-/// running.
-///
-/// # Examples
-///
-/// ```
-/// # use phalanx_node as phalanx;
-/// # async fn example(node: phalanx::Node) {
-/// let mut quorum = node.watch_quorum();
-/// while quorum.changed().await.is_ok() {
-///     println!("{:?}", quorum.borrow_and_update());
-/// }
-/// # }
-/// # phalanx_node::doctest::with_leaving_node(example);
-/// ```
-#[derive(Clone, Debug)]
-pub struct QuorumReceiver {
-    latest: watch::Receiver<QuorumStatus>,
-    progress: watch::Receiver<NodeStatus>,
-}
-
-impl QuorumReceiver {
-    /// Waits for a status that hasn't been seen yet.
-    ///
-    /// The first call returns immediately. This method is cancel-safe.
-    ///
-    /// # Errors
-    ///
-    /// Returns [`NodeStopped`] once the node has stopped and its final status,
-    /// [`QuorumStatus::Minority`], has been seen.
-    pub async fn changed(&mut self) -> Result<(), NodeStopped> {
-        tokio::select! {
-            biased;
-            Ok(()) = self.latest.changed() => Ok(()),
-            reason = wait_stopped(&mut self.progress) => {
-                // The driver may have published its final status after the first branch was polled.
-                let is_unread = self.latest.borrow_and_update().has_changed();
-                is_unread.then_some(()).ok_or(NodeStopped(reason))
-            }
-        }
-    }
-
-    /// Waits until the status satisfies `condition`, and returns that status.
-    ///
-    /// This method is cancel-safe.
-    ///
-    /// # Errors
-    ///
-    /// Returns [`NodeStopped`] if the node stops and its final status, [`QuorumStatus::Minority`],
-    /// doesn't satisfy the condition.
-    #[track_caller]
-    pub fn wait_for(
-        &mut self,
-        mut condition: impl FnMut(&QuorumStatus) -> bool,
-    ) -> impl Future<Output = Result<QuorumStatus, NodeStopped>> {
-        traced_wait("wait_for", async move {
-            loop {
-                let status = self.borrow_and_update();
-                if condition(&status) {
-                    return Ok(status);
-                }
-                self.changed().await?;
-            }
-        })
-    }
-
-    /// Returns the latest status without marking it as seen.
-    #[must_use]
-    pub fn borrow(&self) -> QuorumStatus {
-        *self.latest.borrow()
-    }
-
-    /// Returns the latest status and marks it as seen.
-    #[must_use]
-    pub fn borrow_and_update(&mut self) -> QuorumStatus {
-        *self.latest.borrow_and_update()
-    }
-}
+pub type QuorumReceiver = StatusReceiver<QuorumStatus>;

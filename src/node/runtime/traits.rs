@@ -23,7 +23,7 @@ use tokio::sync::oneshot;
 
 use super::SocketOptions;
 use phalanx_common::Timestamp;
-use phalanx_protocol::{Event, QuorumStatus};
+use phalanx_protocol::{Event, QuorumStatus, Reachability};
 
 /// Everything a node needs from the operating system.
 pub trait NodeRuntime: fmt::Debug + Send + Sync {
@@ -136,6 +136,8 @@ pub enum NodeChange<'a> {
     Event(&'a Event),
     /// The node's quorum status changed.
     Quorum(QuorumStatus),
+    /// The node's reachability changed.
+    Reachability(Reachability),
     /// The node has stopped.
     Stopped,
 }

@@ -6,5 +6,7 @@ pub(crate) mod command;
 pub(crate) mod connections;
 pub(crate) mod incidents;
 pub(crate) mod quorum;
+pub(crate) mod reachability;
 pub(crate) mod shared;
+pub(crate) mod suspension;
 mod watched_files;

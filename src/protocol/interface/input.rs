@@ -34,6 +34,9 @@ pub enum EnvironmentChange {
     /// Starts tracking quorum on the application's behalf. Voters always track quorum, so they
     /// don't need this.
     QuorumNeeded,
+    /// The wall clock has moved further than the monotonic clock, so the machine may have been
+    /// suspended. Recent acks no longer count towards the quorum status or reachability.
+    Suspended,
     /// The wall clock was stepped. Since this affects certificate validity, all members are
     /// re-verified.
     WallClock(WallClock),

@@ -209,7 +209,9 @@ impl Membership {
     /// Handles the result of [`MembershipOutput::CheckPort`].
     pub fn handle_port(&mut self, now: Timestamp, check: u64, state: PortState) {
         self.context.now = now;
-        self.context.swim.handle_port(now, check, state);
+        if !self.reachability.handle_port(&self.context, check, state) {
+            self.context.swim.handle_port(now, check, state);
+        }
         self.run_to_quiescence();
     }
 
@@ -273,6 +275,11 @@ impl Membership {
             self.dispatch_discovery(steps);
             self.quorum
                 .probe(&mut self.context, &mut self.requests, &mut self.links);
+            self.reachability.handle_timeout(
+                &mut self.context,
+                &mut self.requests,
+                &mut self.links,
+            );
         }
         self.run_to_quiescence();
     }

@@ -13,6 +13,7 @@ use crate::requests::{PendingRequest, ProtocolViolation, RequestEvent, RequestOw
 use crate::sync;
 use crate::wire::frame::Reply;
 use phalanx_common::{RefusalCode, Timestamp};
+use phalanx_gossip::member::MemberId;
 use phalanx_gossip::swim::FallbackProbeOutcome;
 
 /// What has happened to a request.
@@ -73,6 +74,7 @@ impl Membership {
         match request.owner {
             RequestOwner::Probe(probe) => self.notify_probe(request, probe, progress),
             RequestOwner::Quorum { sent_at } => self.notify_quorum(request, sent_at, progress),
+            RequestOwner::RollCall { sent_at } => self.notify_roll_call(request, sent_at, progress),
             RequestOwner::Sync => self.notify_sync(request, progress),
             RequestOwner::Identities => self.notify_identities(request, progress),
             RequestOwner::Metadata => self.notify_metadata(request, progress),
@@ -126,18 +128,49 @@ impl Membership {
                 let Reply::Ack { .. } = reply else {
                     return Err(ProtocolViolation);
                 };
-                if self.context.is_live(voter) {
+                if self.is_live_after_ack(voter) {
                     self.quorum.handle_ack(voter, sent_at);
-                } else {
-                    // A voter we thought was dead has answered. Sync with it so that each side can
-                    // refute its own death.
-                    self.start_sync(voter);
                 }
             }
             Progress::Delayed => {}
             Progress::Failed(code) => self.quorum.handle_failure(voter, code),
         }
         Ok(())
+    }
+
+    fn notify_roll_call(
+        &mut self,
+        request: &PendingRequest,
+        sent_at: Timestamp,
+        progress: Progress,
+    ) -> Result<(), ProtocolViolation> {
+        let member = &request.peer;
+        match progress {
+            Progress::Replied { reply, .. } => {
+                let Reply::Ack { .. } = reply else {
+                    return Err(ProtocolViolation);
+                };
+                if self.is_live_after_ack(member) {
+                    self.reachability.handle_ack(&self.context, member, sent_at);
+                }
+            }
+            Progress::Delayed => {}
+            Progress::Failed(code) => {
+                self.reachability
+                    .handle_failure(&self.context, member, sent_at, code);
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns whether a member that has acked a ping is live. If we thought it was dead, this
+    /// starts a sync so that each side can refute its own death.
+    fn is_live_after_ack(&mut self, member: &MemberId) -> bool {
+        let is_live = self.context.is_live(member);
+        if !is_live {
+            self.start_sync(member);
+        }
+        is_live
     }
 
     fn notify_sync(

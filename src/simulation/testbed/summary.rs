@@ -111,14 +111,14 @@ impl FailedRun {
             .filter(|entry| !is_log(entry))
     }
 
-    /// Returns the last time a fault, process, view or quorum status changed.
+    /// Returns the last time a fault, process, view or status changed.
     fn last_change(&self) -> Duration {
-        use TranscriptEntry::{Change, Fault, Node, Quorum};
+        use TranscriptEntry::{Change, Fault, Node, Quorum, Reachability};
         let mut entries = self.transcript.entries().iter();
         let last = entries.rfind(|entry| {
             matches!(
                 entry,
-                Change(_) | Fault { .. } | Node { .. } | Quorum { .. }
+                Change(_) | Fault { .. } | Node { .. } | Quorum { .. } | Reachability { .. }
             )
         });
         last.map_or(Duration::ZERO, |entry| self.transcript.elapsed(entry.at()))

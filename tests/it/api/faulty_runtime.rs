@@ -1,4 +1,4 @@
-//! A runtime that delays a node's blocking work or makes its tasks panic.
+//! A runtime that delays a node's blocking work, makes its tasks panic or steps its wall clock.
 
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -25,6 +25,8 @@ pub(super) enum Fault {
     DialPanics,
     /// Denies this many UDP binds, like the port ranges that Windows reserves.
     UdpPortsReserved(usize),
+    /// The wall clock is this far ahead, as it is once a machine resumes from a suspension.
+    Suspended(Duration),
 }
 
 #[derive(Debug)]
@@ -72,7 +74,10 @@ impl NodeRuntime for FaultyRuntime {
     }
 
     fn wall_clock(&self) -> Timestamp {
-        self.inner.wall_clock()
+        match *self.fault.borrow() {
+            Fault::Suspended(gap) => self.inner.wall_clock() + gap,
+            _ => self.inner.wall_clock(),
+        }
     }
 
     fn random_bytes(&self) -> io::Result<[u8; 32]> {

@@ -13,6 +13,7 @@ mod metadata;
 mod partition_healing;
 mod quorum;
 mod quorum_availability;
+mod reachability;
 mod shared_certificates;
 mod tls;
 

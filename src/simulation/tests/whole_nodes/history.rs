@@ -13,7 +13,7 @@ use super::setup::Activity;
 use crate::NodeId;
 use phalanx_gossip::member::Generation;
 use phalanx_messages::MessageError;
-use phalanx_protocol::QuorumStatus;
+use phalanx_protocol::{QuorumStatus, Reachability};
 
 /// The timestamp for something that hasn't happened.
 pub(super) const NEVER: Duration = Duration::MAX;
@@ -119,6 +119,8 @@ pub(super) struct Life {
     pub(super) replication_warnings: Vec<(Duration, NodeId)>,
     /// The node's quorum status at each poll.
     pub(super) quorum: Vec<(Duration, QuorumStatus)>,
+    /// The node's reachability at each poll.
+    pub(super) reachability: Vec<(Duration, Reachability)>,
     /// The latest version of the node's own metadata.
     pub(super) metadata_version: u64,
     /// When the node last changed its metadata.
@@ -222,6 +224,7 @@ impl Life {
             firewall_warnings: Vec::new(),
             replication_warnings: Vec::new(),
             quorum: Vec::new(),
+            reachability: Vec::new(),
             metadata_version: 0,
             metadata_changed_at: None,
             metadata_seen: BTreeMap::new(),

@@ -10,7 +10,7 @@ use super::{Cluster, POLL_INTERVAL, TestResult};
 use crate::Testbed;
 use phalanx_gossip::member::MemberId;
 use phalanx_node::{IncomingStream, Messenger, Node};
-use phalanx_protocol::QuorumStatus;
+use phalanx_protocol::{QuorumStatus, Reachability};
 
 /// How long the cluster may take to recover after the last fault.
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(15);
@@ -125,6 +125,9 @@ fn disagreement(nodes: &BTreeMap<String, Node>) -> Option<String> {
     for (id, node) in nodes {
         if node.watch_quorum().borrow() != QuorumStatus::Majority {
             return Some(format!("{id} has no quorum"));
+        }
+        if node.watch_reachability().borrow() != Reachability::Connected {
+            return Some(format!("{id} is {}", node.reachability()));
         }
         let live = node.live();
         for (other_id, other) in nodes {

@@ -1206,7 +1206,11 @@ fn late_removal_breaks_its_promises() {
                         imitated_bug,
                         ..base()
                     };
-                    let broken = run(network, setup, Some(&faults)).await?.verdicts.broken;
+                    let mut broken = run(network, setup, Some(&faults)).await?.verdicts.broken;
+                    // The longer timeout also slows down the isolated node's roll call.
+                    let is_slow = imitated_bug.is_some() && fault.starts_with("isolate");
+                    let slow_notice = broken.remove(&Promise::IsolationIsNoticed);
+                    assert_eq!(slow_notice.is_some(), is_slow, "{faults}");
                     let expected = imitated_bug.map(|_| &promise);
                     assert!(broken.keys().eq(expected), "{faults}: {broken:?}");
                     Ok(())

@@ -1,0 +1,69 @@
+//! Tells the application whether this node is cut off from the rest of the cluster.
+
+use super::node::Node;
+use super::status_receiver::StatusReceiver;
+use phalanx_protocol::Reachability;
+
+impl Node {
+    /// Returns whether this node is cut off, meaning that most of the members it expects are
+    /// silent.
+    ///
+    /// A node doesn't expect a member that has left, exited or only just joined, nor a dead one
+    /// that it has done without for 30 seconds while connected. A refused connection isn't silence,
+    /// and an even split goes to the side with the lowest id. With the default timings, the smaller
+    /// side of a partition knows within 10 seconds.
+    ///
+    /// This needs no settings, so it suits fleets whose members come and go. It is only a local
+    /// observation, though. If two sides must never act at once, use [`Node::quorum`].
+    ///
+    /// The result is [`Reachability::Unknown`] just after a pause, and while a node with other
+    /// contact points has never met a member. A stopped node reports [`Reachability::CutOff`].
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// # mod phalanx { pub use phalanx_node::*; pub use phalanx_protocol::Reachability; }
+    /// # async fn example(node: phalanx::Node) -> Result<(), Box<dyn std::error::Error>> {
+    /// if node.reachability() == phalanx::Reachability::Connected {
+    ///     println!("this node may accept the write");
+    /// }
+    /// # Ok(())
+    /// # }
+    /// # phalanx_node::doctest::with_node(example);
+    /// ```
+    #[doc(alias("is_cut_off", "isolated", "keep_majority"))]
+    #[must_use]
+    pub fn reachability(&self) -> Reachability {
+        let shared = &self.shared;
+        if shared.is_stopped() {
+            return Reachability::CutOff;
+        }
+        let was_suspended = shared.suspension.is_unnoticed(&shared.clock);
+        match shared.core().reachability(shared.clock.now()) {
+            Reachability::Connected if was_suspended => Reachability::Unknown,
+            status => status,
+        }
+    }
+
+    /// Returns a receiver that yields the node's [reachability](Node::reachability) and is notified
+    /// of every change.
+    ///
+    /// ```no_run
+    /// # mod phalanx { pub use phalanx_node::*; pub use phalanx_protocol::Reachability; }
+    /// # async fn example(node: phalanx::Node) -> Result<(), phalanx::NodeStopped> {
+    /// use phalanx::Reachability;
+    ///
+    /// let mut reachability = node.watch_reachability();
+    /// reachability.wait_for(|now| *now == Reachability::CutOff).await?;
+    /// println!("the other members are taking over this node's keys");
+    /// # Ok(())
+    /// # }
+    /// ```
+    #[must_use]
+    pub fn watch_reachability(&self) -> ReachabilityReceiver {
+        StatusReceiver::new(&self.shared, self.shared.reachability.subscribe())
+    }
+}
+
+/// Watches whether a node is cut off. Created by [`Node::watch_reachability`].
+pub type ReachabilityReceiver = StatusReceiver<Reachability>;

@@ -1,0 +1,429 @@
+//! Tests that the smaller side of a partition knows that it is cut off, and that a healthy fleet
+//! never thinks so.
+
+use std::time::Duration;
+
+use crate::engine::network::Network;
+use crate::engine::options::{NetworkOptions, plain_options};
+use crate::model::rng::SimRng;
+use crate::model::traffic::PacketKind;
+use crate::tests::{formed, secs, start_and_converge};
+use crate::{FaultEffect, FaultRule, IpProtocol, LossModel, NodeId, RuleId, TranscriptDetail};
+use phalanx_gossip::member::MemberState;
+use phalanx_protocol::MembershipOptions;
+use phalanx_protocol::Reachability::{self, Connected, CutOff, Unknown};
+use phalanx_test_support::{quick_or_full, seeds};
+
+const STEP: Duration = Duration::from_millis(50);
+const NOTICE_TIME: Duration = secs(10);
+const RECOVERY_TIME: Duration = secs(5);
+
+/// A cluster whose members come and go.
+struct Fleet {
+    network: Network,
+    /// The members that are meant to be running, oldest first.
+    members: Vec<NodeId>,
+    rng: SimRng,
+}
+
+impl Fleet {
+    /// Starts a cluster and lets it run for 30 s.
+    fn stable(size: u32, seed: u64) -> Self {
+        Self::stable_with(size, seed, |_| ())
+    }
+
+    fn stable_with(size: u32, seed: u64, configure: impl Fn(&mut MembershipOptions)) -> Self {
+        let mut network = Network::new(NetworkOptions::default(), seed);
+        let contact = plain_options(0).local.advertised;
+        let add = |number| {
+            let mut options = plain_options(number);
+            configure(&mut options);
+            network.add_node(options, None, vec![contact.into()])
+        };
+        let members = (0..size).map(add).collect();
+        start_and_converge(&mut network, secs(60));
+        let rng = SimRng::new(seed, "fleet");
+        let mut fleet = Self {
+            network,
+            members,
+            rng,
+        };
+        fleet.run_healthy(secs(30));
+        fleet
+    }
+
+    /// Starts a member with a new id, which joins through the oldest member.
+    fn grow(&mut self) -> NodeId {
+        let options = plain_options(self.network.nodes().len() as u32);
+        let contact = plain_options(self.members[0].0).local.advertised;
+        let node = self.network.add_node(options, None, vec![contact.into()]);
+        self.network.start(node);
+        self.members.push(node);
+        node
+    }
+
+    /// Removes `count` members from the list at random, without stopping them.
+    fn draw(&mut self, count: usize) -> Vec<NodeId> {
+        let draw = |_| {
+            let index = self.rng.below(self.members.len());
+            self.members.remove(index)
+        };
+        (0..count).map(draw).collect()
+    }
+
+    /// Partitions `count` random members from the rest, and returns them.
+    fn split_off(&mut self, count: usize) -> (Vec<NodeId>, RuleId) {
+        let minority = self.draw(count);
+        let partition = FaultRule::partition(&[&minority, &self.members]);
+        (minority, self.network.add_rule(partition))
+    }
+
+    fn status(&self, node: NodeId) -> Reachability {
+        let core = self.network.membership(node).expect("the node is running");
+        core.reachability(self.network.time_at(node))
+    }
+
+    /// Runs the network, checking that no listed member is ever cut off.
+    #[track_caller]
+    fn run_healthy(&mut self, duration: Duration) {
+        self.run_with(duration, &[], CutOff);
+    }
+
+    /// Like [`Self::run_healthy`], but also checks that `nodes` keep reporting `expected`.
+    #[track_caller]
+    fn run_with(&mut self, duration: Duration, nodes: &[NodeId], expected: Reachability) {
+        for step in 1..=duration.div_duration_f64(STEP) as u32 {
+            self.network.run_for(STEP).unwrap();
+            let elapsed = STEP * step;
+            for node in &self.members {
+                assert_ne!(self.status(*node), CutOff, "{node:?} after {elapsed:?}");
+            }
+            for node in nodes {
+                assert_eq!(self.status(*node), expected, "{node:?} after {elapsed:?}");
+            }
+        }
+    }
+
+    /// Waits until all of `nodes` report `expected`.
+    #[track_caller]
+    fn expect_within(&mut self, limit: Duration, nodes: &[NodeId], expected: Reachability) {
+        let mut elapsed = Duration::ZERO;
+        while let Some(node) = nodes.iter().find(|node| self.status(**node) != expected) {
+            assert!(elapsed < limit, "{node:?} isn't {expected} after {limit:?}");
+            self.run_healthy(STEP);
+            elapsed += STEP;
+        }
+        println!("{} nodes were {expected} after {elapsed:?}", nodes.len());
+    }
+
+    /// Cuts off `count` members for a while, and checks their status throughout.
+    #[track_caller]
+    fn check_partition(&mut self, count: usize, duration: Duration) {
+        let (minority, partition) = self.split_off(count);
+        self.expect_within(NOTICE_TIME, &minority, CutOff);
+        self.run_with(duration, &minority, CutOff);
+        self.network.remove_rule(partition);
+        self.expect_within(RECOVERY_TIME, &minority, Connected);
+        self.run_with(secs(20), &minority, Connected);
+        self.members.extend(minority);
+    }
+}
+
+#[test]
+fn minority_is_cut_off_until_heal() {
+    let small = [(3, 1), (5, 2), (12, 1), (12, 5)];
+    let large = [(30, 1), (30, 14), (100, 1), (100, 49)];
+    for (size, minority) in quick_or_full(small.to_vec(), [small, large].concat()) {
+        for seed in seeds(1..=5) {
+            println!("{minority} of {size}");
+            let duration = secs(if seed % 2 == 0 { 2 } else { 120 });
+            Fleet::stable(size, seed).check_partition(minority, duration);
+        }
+    }
+}
+
+#[test]
+fn minority_is_cut_off_without_udp() {
+    for seed in seeds(1..=10) {
+        let mut fleet = Fleet::stable_with(5, seed, |options| options.local.udp = false);
+        fleet.check_partition(2, secs(60));
+    }
+}
+
+#[test]
+fn even_split_goes_to_lowest_id() {
+    for size in [2, 4, 10] {
+        for seed in seeds(1..=10) {
+            let mut fleet = Fleet::stable(size, seed);
+            let lowest = fleet.members.remove(0);
+            let losers = fleet.draw(size as usize / 2);
+            fleet.members.push(lowest);
+            let partition = FaultRule::partition(&[&losers, &fleet.members]);
+            fleet.network.add_rule(partition);
+            fleet.expect_within(NOTICE_TIME, &losers, CutOff);
+            fleet.run_with(secs(60), &losers, CutOff);
+        }
+    }
+}
+
+#[test]
+fn status_ends_when_dead_members_expire() {
+    let mut fleet = Fleet::stable_with(3, 1, |it| it.membership.tombstone_ttl = secs(300));
+    let (isolated, _) = fleet.split_off(1);
+    fleet.expect_within(NOTICE_TIME, &isolated, CutOff);
+    fleet.run_with(secs(290), &isolated, CutOff);
+    fleet.expect_within(secs(40), &isolated, Connected);
+}
+
+#[test]
+fn new_members_end_the_status() {
+    for seed in seeds(1..=10) {
+        let mut fleet = Fleet::stable(9, seed);
+        let survivors = fleet.draw(2);
+        for lost in std::mem::take(&mut fleet.members) {
+            fleet.network.vanish(lost);
+        }
+        fleet.expect_within(NOTICE_TIME, &survivors, CutOff);
+        fleet.run_with(secs(60), &survivors, CutOff);
+
+        fleet.members.clone_from(&survivors);
+        let replacements: Vec<_> = (0..7).map(|_| fleet.grow()).collect();
+        fleet.members = replacements;
+        fleet.expect_within(RECOVERY_TIME, &survivors, Connected);
+        fleet.run_with(secs(60), &survivors, Connected);
+    }
+}
+
+#[test]
+fn newcomer_notices_its_own_isolation() {
+    for seed in seeds(1..=10) {
+        let mut fleet = Fleet::stable(5, seed);
+        let newcomer = fleet.grow();
+        fleet.run_healthy(secs(2));
+        fleet.members.pop();
+        let partition = FaultRule::partition(&[&[newcomer], &fleet.members]);
+        fleet.network.add_rule(partition);
+        fleet.expect_within(NOTICE_TIME, &[newcomer], CutOff);
+    }
+}
+
+#[test]
+fn founder_notices_isolation_right_after_start() {
+    for seed in seeds(1..=10) {
+        let (network, members) = formed(3, NetworkOptions::default(), seed);
+        let rng = SimRng::new(seed, "fleet");
+        let mut fleet = Fleet {
+            network,
+            members,
+            rng,
+        };
+        fleet.check_partition(1, secs(20));
+    }
+}
+
+#[test]
+fn members_added_later_are_expected_too() {
+    for seed in seeds(1..=10) {
+        let mut fleet = Fleet::stable(3, seed);
+        let founders = fleet.members.clone();
+        for _ in 0..6 {
+            fleet.grow();
+        }
+        fleet.run_healthy(secs(30));
+        fleet.members.drain(..founders.len());
+        let partition = FaultRule::partition(&[&founders, &fleet.members]);
+        fleet.network.add_rule(partition);
+        fleet.expect_within(NOTICE_TIME, &founders, CutOff);
+    }
+}
+
+#[test]
+fn status_is_unknown_after_pause() {
+    for is_isolated in [false, true] {
+        let mut fleet = Fleet::stable(3, 1);
+        let paused = fleet.draw(1);
+        fleet.network.pause(paused[0]);
+        if is_isolated {
+            let partition = FaultRule::partition(&[&paused, &fleet.members]);
+            fleet.network.add_rule(partition);
+        }
+        fleet.run_healthy(secs(60));
+        assert_eq!(fleet.status(paused[0]), Unknown, "before its first wakeup");
+
+        fleet.network.resume(paused[0]);
+        if is_isolated {
+            fleet.run_with(secs(3), &paused, Unknown);
+            fleet.expect_within(secs(2), &paused, CutOff);
+        } else {
+            fleet.expect_within(secs(2), &paused, Connected);
+        }
+    }
+}
+
+#[test]
+fn status_is_unknown_until_contact_point_answers() {
+    let mut network = Network::new(NetworkOptions::default(), 1);
+    let [first, second] = network.add_plain_nodes(2)[..] else {
+        panic!("expected two nodes");
+    };
+    let unlisted = network.add_node(plain_options(2), None, Vec::new());
+    let mut fleet = Fleet {
+        network,
+        members: Vec::new(),
+        rng: SimRng::new(1, "fleet"),
+    };
+    fleet.network.start(second);
+    fleet.network.start(unlisted);
+    fleet.run_with(secs(60), &[second], Unknown);
+    assert_eq!(fleet.status(unlisted), Connected);
+
+    // The first node's only contact point is itself.
+    fleet.network.start(first);
+    fleet.expect_within(secs(1), &[first], Connected);
+    fleet.expect_within(secs(30), &[second], Connected);
+}
+
+#[test]
+fn healthy_fleet_scales_up_and_down() {
+    for seed in seeds(1..=20) {
+        let mut fleet = Fleet::stable(3, seed);
+        let pace = secs(seed % 3);
+        for _ in 3..30 {
+            fleet.grow();
+            fleet.run_healthy(pace);
+        }
+        fleet.run_healthy(secs(15));
+        while fleet.members.len() > 3 {
+            let node = fleet.draw(1)[0];
+            fleet.network.leave(node);
+            fleet.run_healthy(pace);
+        }
+        fleet.run_healthy(secs(30));
+    }
+}
+
+#[test]
+fn healthy_fleet_loses_most_members_at_once() {
+    for stop in [Network::leave, Network::crash] {
+        for seed in seeds(1..=20) {
+            let mut fleet = Fleet::stable(30, seed);
+            for node in fleet.draw(27) {
+                stop(&mut fleet.network, node);
+            }
+            fleet.run_healthy(secs(90));
+        }
+    }
+}
+
+#[test]
+fn healthy_fleet_replaces_every_member() {
+    for stop in [Network::leave, Network::crash, Network::vanish] {
+        for seed in seeds(1..=20) {
+            let mut fleet = Fleet::stable(3 + seed as u32 % 10, seed);
+            for _ in 0..fleet.members.len() {
+                let oldest = fleet.members.remove(0);
+                stop(&mut fleet.network, oldest);
+                fleet.grow();
+                fleet.run_healthy(secs(20));
+            }
+            fleet.run_healthy(secs(30));
+        }
+    }
+}
+
+#[test]
+fn healthy_fleet_ignores_newcomers_that_vanish() {
+    for stop in [Network::crash, Network::vanish] {
+        for seed in seeds(1..=20) {
+            let mut fleet = Fleet::stable(3, seed);
+            let batch = [60, 20, 6][seed as usize % 3];
+            for _ in 0..60 / batch {
+                let newcomers: Vec<_> = (0..batch).map(|_| fleet.grow()).collect();
+                let lifetime = Duration::from_millis(fleet.rng.between(500, 4_000));
+                fleet.run_healthy(lifetime);
+                fleet.members.truncate(3);
+                for node in newcomers {
+                    stop(&mut fleet.network, node);
+                }
+            }
+            fleet.run_healthy(secs(120));
+        }
+    }
+}
+
+#[test]
+fn healthy_fleet_loses_third_of_hosts_every_minute() {
+    for seed in seeds(1..=20) {
+        let mut fleet = Fleet::stable(30, seed);
+        while fleet.members.len() >= 3 {
+            for node in fleet.draw(fleet.members.len() / 3) {
+                fleet.network.vanish(node);
+            }
+            fleet.run_healthy(secs(60));
+        }
+    }
+}
+
+#[test]
+fn healthy_fleet_tolerates_packet_loss() {
+    for size in [3, 12] {
+        for seed in seeds(1..=20) {
+            let mut fleet = Fleet::stable(size, seed);
+            let loss = FaultEffect::Lose(LossModel::percent(20));
+            fleet.network.add_rule(FaultRule::everywhere(None, loss));
+            fleet.run_healthy(secs(300));
+        }
+    }
+}
+
+#[test]
+fn healthy_fleet_tolerates_blocked_udp() {
+    for seed in seeds(1..=20) {
+        let mut fleet = Fleet::stable(5, seed);
+        let firewall = FaultRule::everywhere(Some(IpProtocol::Udp), FaultEffect::Cut);
+        fleet.network.add_rule(firewall);
+        let lost = fleet.draw(1)[0];
+        fleet.network.vanish(lost);
+        fleet.run_healthy(secs(60));
+    }
+}
+
+/// Returns how many pings the nodes have sent beyond the direct ping of each probe.
+fn extra_pings(network: &Network, nodes: &[NodeId]) -> u64 {
+    let extra = |node: &NodeId| {
+        let stats = network.membership(*node).unwrap().stats().swim;
+        network.traffic(*node).sent(PacketKind::Ping).packets - stats.probes_started
+    };
+    nodes.iter().map(extra).sum()
+}
+
+#[test]
+fn nothing_is_sent_while_probes_succeed() {
+    let mut fleet = Fleet::stable(10, 1);
+    let before = extra_pings(&fleet.network, &fleet.members);
+    fleet.run_healthy(secs(120));
+    assert_eq!(extra_pings(&fleet.network, &fleet.members), before);
+}
+
+/// The count includes the failure detector's own indirect probes and final checks.
+#[test]
+#[ignore = "takes a minute without --release"]
+fn lost_host_costs_few_messages_among_thousand() {
+    let options = NetworkOptions {
+        detail: TranscriptDetail::Events,
+        ..NetworkOptions::default()
+    };
+    let (mut network, mut nodes) = formed(1_000, options, 1);
+    network.run_for(secs(30)).unwrap();
+    let lost = nodes.pop().unwrap();
+    let before = extra_pings(&network, &nodes);
+    network.vanish(lost);
+    network.run_for(secs(60)).unwrap();
+    let state = network.state_seen_by(nodes[0], lost);
+    assert_eq!(state, Some(MemberState::Dead));
+
+    // Each ping can bring an ack.
+    let messages = 2 * (extra_pings(&network, &nodes) - before) / nodes.len() as u64;
+    println!("{messages} extra messages per survivor");
+    assert!(messages <= 50, "{messages} extra messages per survivor");
+}
