@@ -44,6 +44,7 @@ fn always_fails_on_new_and_existing_states() {
         ("{at: 10s, leave: n3}", "never: {who: n3, as: left}"),
         (ISOLATE, "never_quorum: {who: n3, as: minority}"),
         (ISOLATE, "quorum: {who: all, as: majority}"),
+        (ISOLATE, "reachability: {who: all, as: connected}"),
         (HEAVY_LOSS, "no_false_positives: all"),
     ] {
         for (window, expected) in [
@@ -103,6 +104,7 @@ fn every_state_condition_can_fail() {
         ("metadata: {who: n2, key: a, value: b}", metadata, ""),
         ("metadata: {who: n2, key: a}", "", metadata),
         ("quorum: {who: n3, as: majority}", "", ISOLATE),
+        ("reachability: {who: n3, as: cut_off}", ISOLATE, ""),
         ("running: all", "", CRASH),
         ("seen: {who: n3, as: dead}", CRASH, ""),
         ("stopped: n3", CRASH, ""),
@@ -141,6 +143,7 @@ fn expectation_without_nodes_is_an_error() {
         (CRASH, "never: {who: n1, as: dead, by: n3}"),
         (CRASH, "never_quorum: {who: n3, as: minority}"),
         (CRASH, "quorum: {who: n3, as: majority}"),
+        (CRASH, "reachability: {who: n3, as: connected}"),
         (CRASH, "no_false_positives: n3"),
         ("{at: 10s, crash: n1..n2}", "unchanged: n3"),
         ("{at: 10s, crash: all}", "traffic: {messages: 1}"),

@@ -58,9 +58,9 @@ pub use spec::describe::ExpectationLine;
 pub use spec::error::ScenarioError;
 pub use spec::expectations::{
     AlwaysExpectation, EventPredicate, EventuallyExpectation, ExpectationId, Expectations,
-    ExpectedMetadata, ExpectedQuorum, ExpectedRefusal, ExpectedState, ExpectedViews,
-    FinallyExpectation, ObservedState, SettleTime, StatePredicate, TimeLimit, TimeWindow,
-    TrafficLimit,
+    ExpectedMetadata, ExpectedQuorum, ExpectedReachability, ExpectedRefusal, ExpectedState,
+    ExpectedViews, FinallyExpectation, ObservedState, SettleTime, StatePredicate, TimeLimit,
+    TimeWindow, TrafficLimit,
 };
 pub use spec::fault::{
     ClockFault, CutSpec, FaultSpec, InjectSpec, LateStartSpec, LinkDirection, ReaddressSpec,

@@ -42,6 +42,18 @@ const FAILURES: &[(&[&str], &str, &str, &str)] = &[
         "is minority",
     ),
     (
+        &["{at: 5s, isolate: X}"],
+        "always",
+        "reachability: {who: X, as: connected}, from: 3s",
+        "is cut off",
+    ),
+    (
+        &["{at: 5s, isolate: X}"],
+        "eventually",
+        "within: 1ms, of: 5s, reachability: {who: X, as: cut_off}",
+        "is connected",
+    ),
+    (
         &[],
         "always",
         "traffic: {messages: 1000, bytes: 1}",
@@ -50,7 +62,7 @@ const FAILURES: &[(&[&str], &str, &str, &str)] = &[
     (
         &["{at: 5s, vanish: X}"],
         "eventually",
-        "within: 1s, of: 5s, seen: {who: X, as: dead}",
+        "within: 500ms, of: 5s, seen: {who: X, as: dead}",
         "as alive",
     ),
     (

@@ -5,7 +5,7 @@
 //! nodes or times, so they stay comparable while a scenario is being shrunk.
 
 use phalanx_gossip::member::MemberState;
-use phalanx_protocol::QuorumStatus;
+use phalanx_protocol::{QuorumStatus, Reachability};
 
 /// The way in which an expectation failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -27,6 +27,13 @@ pub(crate) enum Symptom {
         status: Option<QuorumStatus>,
         node: ProcessTruth,
         voters: VoterTruth,
+    },
+    /// A node reported the wrong reachability.
+    Reachability {
+        status: Option<Reachability>,
+        node: ProcessTruth,
+        /// Whether most nodes are running and directly reachable.
+        most_respond: bool,
     },
     /// A node sent too many messages, too many bytes, or both.
     Traffic { messages: bool, bytes: bool },
@@ -94,6 +101,11 @@ impl Symptom {
             Self::Quorum { status, voters, .. } => {
                 *status == Some(QuorumStatus::Majority) && voters.most_respond
             }
+            Self::Reachability {
+                status,
+                most_respond,
+                ..
+            } => *status == Some(Reachability::Connected) && *most_respond,
             Self::View {
                 seen,
                 is_update,
