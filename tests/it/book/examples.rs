@@ -83,7 +83,7 @@ fn quoted_between<'a>(text: &'a str, start: &str, end: char) -> Vec<&'a str> {
 #[ignore = "slow; run by `.ci/run examples`"]
 fn examples_print_documented_output() {
     let directory = TempDir::new().unwrap();
-    let tested_separately = ["embed", "follow", "metrics", "service"];
+    let tested_separately = ["embed", "fleet", "follow", "metrics", "service"];
     for name in example_names().filter(|name| !tested_separately.contains(&name.as_str())) {
         let mut expected = documented_output(&name).unwrap_or_else(|| {
             panic!("show `cargo run --example {name}` and its output in the book")

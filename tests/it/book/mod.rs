@@ -5,6 +5,8 @@ mod api_examples;
 mod commands;
 mod examples;
 mod failed_steps;
+#[cfg(unix)]
+mod fleet;
 mod kubernetes;
 mod leaked_ca;
 mod limits;
