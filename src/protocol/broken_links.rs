@@ -78,10 +78,6 @@ impl BrokenLinks {
     }
 
     pub(crate) fn members(&self, context: &MembershipContext) -> BTreeSet<MemberId> {
-        // An isolated node takes minutes to declare everyone dead, and no single link is to blame.
-        if context.swim.is_persistently_deaf(context.now) {
-            return BTreeSet::new();
-        }
         let dials = self.dials.iter();
         dials
             .filter(|(peer, it)| it.is_lasting() && context.is_live(peer))
