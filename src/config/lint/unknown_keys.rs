@@ -68,6 +68,8 @@ const LOGIN_SECTIONS: [&str; 9] = [
 const CLIENT_NETWORK_SECTIONS: [&str; 2] = ["zeebegatewaynetwork", "zeebebrokergatewaynetwork"];
 /// The Spring setting whose value is more configuration.
 const SPRING_JSON: &str = "springapplicationjson";
+/// How many times it may be set, in the file, variables and Java options together.
+const SPRING_JSON_MAX: usize = 4;
 /// Spring settings that import more configuration, which could include the TLS switch.
 const SPRING_SOURCES: [&str; 5] = [
     SPRING_JSON,
@@ -120,9 +122,12 @@ impl Diagnostics {
         if normalize(name) != SPRING_JSON || !value.trim_start().starts_with('{') {
             return;
         }
-        let tree = yaml::parse(value).ok();
+        // Spring reads just one, and parsing thousands would take long.
+        self.spring_json_count += 1;
+        let tree = (self.spring_json_count <= SPRING_JSON_MAX).then(|| yaml::parse(value).ok());
+        let tree = tree.flatten();
         let Some(leaves) = tree.as_ref().and_then(|tree| flatten::leaves(tree).ok()) else {
-            let text = "contains invalid JSON, which could hide security settings";
+            let text = "contains invalid or repeated JSON, which could hide security settings";
             let error = Diagnostic::new(None, source, text, "remove it, since Phalanx ignores it");
             return self.errors.push(error);
         };
@@ -220,6 +225,18 @@ impl UnknownName {
             let remedy =
                 format!("it only applies to Zeebe clients; for TLS between nodes, set {switch}");
             (false, remedy)
+        } else if !settings.get(&table::TLS_ENABLED) && self.asks_for_tls(intended) {
+            let switch = own_switch.name(&self.source);
+            let remedy = match hint {
+                _ if own_switch.is_explicit() => format!(
+                    "it asks for TLS, but {} turns TLS off; set {switch} to true, or remove this \
+                     setting",
+                    own_switch.source
+                ),
+                Some(hint) => format!("{hint} Set that to true instead"),
+                None => format!("it asks for TLS; set {switch} to true instead"),
+            };
+            (true, remedy)
         } else if !own_switch.is_explicit() && self.may_enable_tls(intended) {
             let switch = suggestion(&self.source, table::TLS_ENABLED.key(role));
             let remedy = match hint {
@@ -232,13 +249,6 @@ impl UnknownName {
                      anyone join)"
                 ),
             };
-            (true, remedy)
-        } else if !settings.get(&table::TLS_ENABLED) && self.asks_for_tls(intended) {
-            let remedy = format!(
-                "it asks for TLS, but {} turns TLS off; set {} to true, or remove this setting",
-                own_switch.source,
-                own_switch.name(&self.source)
-            );
             (true, remedy)
         } else {
             (
@@ -345,8 +355,14 @@ impl UnknownName {
         let is_guess = mentions_tls(&self.name) && strip_words(name, &words).is_empty();
         // Camunda's name since version 8.8, however it is indented.
         let is_newer_name = name.contains("transportlayersecurity") && name.ends_with("enabled");
-        let is_switch =
-            is_guess || is_newer_name || intended.is_some_and(SettingKey::is_tls_switch);
+        let is_nested = self.is_in(&["zeebe"])
+            && !self.is_in(&FOREIGN_SECTIONS)
+            && name.ends_with("enabled")
+            && mentions_tls(&self.name);
+        let is_switch = is_nested
+            || is_guess
+            || is_newer_name
+            || intended.is_some_and(SettingKey::is_tls_switch);
         is_switch && !self.is_false && !self.is_management()
     }
 
