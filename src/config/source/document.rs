@@ -67,7 +67,9 @@ const LINE_BREAKS: [char; 2] = ['\n', '\r'];
 
 /// Returns the rest of a line that starts or ends a document.
 fn strip_marker(line: &str) -> Option<&str> {
-    let rest = line.strip_prefix("---").or(line.strip_prefix("..."))?;
+    let rest = line
+        .strip_prefix("---")
+        .or_else(|| line.strip_prefix("..."))?;
     (rest.is_empty() || rest.starts_with(char::is_whitespace)).then(|| rest.trim_start())
 }
 
