@@ -17,7 +17,7 @@ const LIMITS: &[(&str, &str, &str)] = &[
     ("configuration or scenario file", "config/source/mod.rs", "{FILE_LEN_MAX bytes}"),
     ("YAML with settings, after expanding aliases", "config/source/yaml.rs", "{SIZE_MAX bytes}, counting {NODE_SIZE bytes} extra per value, and {DEPTH_MAX} levels"),
     ("a key's full name", "config/source/flatten.rs", "{NAME_LEN_MAX bytes}"),
-    ("a value, except for PEM and secrets", "config/settings.rs", "{VALUE_LEN_MAX bytes}"),
+    ("a value, except for PEM and secrets", "config/setting_text.rs", "{VALUE_LEN_MAX bytes}"),
     ("a list", "config/value/list.rs", "{ELEMENTS_MAX} elements, or {RULES_MAX} for `peerIdentity`"),
     ("unknown keys and variables", "config/lint/unknown_keys.rs", "{UNKNOWN_NAMES_MAX}"),
     ("**Cluster**", "", ""),
