@@ -9,6 +9,7 @@ use tempfile::TempDir;
 
 use super::page::MarkdownPage;
 use crate::support::browser::{HeadlessBrowser, save_screenshot};
+use crate::support::webdriver::BrowserPage;
 use crate::support::{ChildProcess, TIMEOUT, cargo, free_ports, wait_until};
 
 const README: &str = "README.md";
@@ -118,6 +119,7 @@ fn browser_renders_readme_simulation_report() {
     );
     let listed = format!(r#"<span class="effect">{effect}</span>"#);
     assert!(drawn.contains(&listed), "the page should contain {listed}");
-    // Crop the screenshot just below the last node's lane.
-    save_screenshot("simulation", &browser.screenshot(&page, 905));
+    if let Some(window) = BrowserPage::open() {
+        save_screenshot("simulation", &window.screenshot_report(&page));
+    }
 }

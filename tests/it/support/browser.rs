@@ -52,16 +52,6 @@ impl HeadlessBrowser {
         String::from_utf8(output.stdout).unwrap()
     }
 
-    /// Returns a PNG screenshot of the top `height` pixels of the page.
-    pub(crate) fn screenshot(&self, file: &Path, height: u32) -> Vec<u8> {
-        let dir = TempDir::new().unwrap();
-        let picture = dir.path().join("page.png");
-        let option = format!("--screenshot={}", picture.display());
-        let size = format!("--window-size=1300,{height}");
-        self.run(&[&option, &size, "--hide-scrollbars"], file, "");
-        std::fs::read(picture).expect("the browser should have saved a screenshot")
-    }
-
     /// Runs the browser with name resolution disabled, so that it can only load `file`.
     fn try_run(&self, options: &[&str], file: &Path, fragment: &str) -> io::Result<Output> {
         let profile = TempDir::new().unwrap();

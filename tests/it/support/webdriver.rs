@@ -5,6 +5,7 @@
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{Ipv4Addr, TcpStream};
+use std::path::Path;
 use std::time::Duration;
 
 use base64ct::{Base64, Encoding};
@@ -242,6 +243,22 @@ impl BrowserPage {
     pub(crate) fn screenshot(&self) -> Vec<u8> {
         let capture = self.chromium("Page.captureScreenshot", &json!({ "format": "png" }));
         Base64::decode_vec(capture["data"].as_str().unwrap()).unwrap()
+    }
+
+    /// Opens a simulation report and returns a screenshot that ends below its chart.
+    pub(crate) fn screenshot_report(&self, file: &Path) -> Vec<u8> {
+        self.emulate("light", Viewport::DESKTOP);
+        self.navigate(&format!("file://{}", file.display()));
+        let bottom = self.run("return Math.ceil(chart.getBoundingClientRect().bottom) + 8");
+        let height = serde_json::from_value(bottom).unwrap();
+        self.emulate(
+            "light",
+            Viewport {
+                height,
+                ..Viewport::DESKTOP
+            },
+        );
+        self.screenshot()
     }
 
     /// Returns the errors and warnings that the browser has logged since the last call.

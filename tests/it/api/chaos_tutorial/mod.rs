@@ -302,6 +302,8 @@ fn browser_shows_stale_value_of_chaos_tutorial() {
                 "the page should contain {expected}"
             );
         }
-        crate::support::browser::save_screenshot("chaos", &browser.screenshot(file, 712));
+        if let Some(window) = crate::support::webdriver::BrowserPage::open() {
+            crate::support::browser::save_screenshot("chaos", &window.screenshot_report(file));
+        }
     }
 }

@@ -95,7 +95,10 @@ fn browser_renders_simulation_report_timeline() {
         "messages should be hidden by default"
     );
 
-    let picture = browser.screenshot(&file, 900);
+    let Some(window) = BrowserPage::open() else {
+        return;
+    };
+    let picture = window.screenshot_report(&file);
     assert!(picture.starts_with(b"\x89PNG"));
     // A blank page of this size would only be about 6 kB.
     assert!(
