@@ -34,7 +34,7 @@ function make(parent, tag, attributes = {}, text = null) {
 
 const seconds = (micros) => `${Number((micros / 1e6).toFixed(3))} s`;
 const nameOf = (node) => data.nodes[node];
-const statusClass = (value) => value.replaceAll(/\W/g, "-");
+const describeStatus = (kind, value) => `${kind}: ${value.replaceAll("_", " ")}`;
 const lettersIn = (pixels) => Math.floor(pixels / letterWidth);
 /* Truncates in the middle, since names often differ only in their suffix. */
 const short = (text, length) =>
@@ -108,7 +108,7 @@ function legend() {
     ["unknown", "unknown"], ["down", "not running"], ["paused", "paused"], ["bar", "fault"]];
   for (const [kind, nodes] of statuses) {
     const values = new Set(nodes.flat().map(([, value]) => value).filter((value) => value && value !== "unknown"));
-    for (const value of [...values].sort()) words.push([statusClass(value), `${kind}: ${value}`]);
+    for (const value of [...values].sort()) words.push([value, describeStatus(kind, value)]);
   }
   for (const [name, text] of words) {
     const item = make(byId("legend"), "li");
@@ -117,7 +117,7 @@ function legend() {
   }
   byId("guide").textContent = "Each lane shows how the other nodes see this node" +
     (showsObservers ? ", one row per observer." : ". Mixed colours mean they disagree.") +
-    (statuses.length ? ` Below that is its own ${statuses.map(([kind]) => kind).join(" and ")} status.` : "") +
+    (statuses.length ? ` Below that is its own view of its ${statuses.map(([kind]) => kind).join(" and ")}.` : "") +
     " Select a name to filter the transcript, or drag to zoom in.";
 }
 
@@ -127,8 +127,8 @@ function layout() {
   const count = data.nodes.length;
   /* The margin holds a node's name and, in small clusters, the labels of its rows. */
   const longest = Math.max(...data.nodes.map((name) => name.length));
-  const rowLabel = showsObservers ? Math.max(longest + 3, ...statuses.map(([kind]) => kind.length)) : 0;
-  const left = Math.min(.4 * width, Math.max(width < 600 ? 64 : 110, 20 + letterWidth * (longest + rowLabel)));
+  const letters = showsObservers ? Math.max(2 * longest + 3, ...statuses.map(([kind]) => kind.length - 1)) : longest;
+  const left = Math.min(.4 * width, Math.max(width < 600 ? 64 : 110, 20 + letterWidth * letters));
   const nameLetters = showsObservers ? Math.floor((lettersIn(left - 16) - 3) / 2) : lettersIn(left - 12);
   const body = showsObservers ? activityHeight + rowHeight * (count - 1) : count <= 12 ? 29 : 17;
   const lane = body + statusHeight * statuses.length + (showsObservers ? laneGap : 3);
@@ -267,7 +267,7 @@ function drawStatus(svg, geometry, node, kind, steps, y) {
   if (steps.every(([, value]) => !value)) return;
   if (showsObservers) drawRowLabel(svg, geometry, "status", y - 1, kind);
   const strip = (name, x, width) => make(svg, "rect", { class: name, x, y, width, height: statusHeight - 2 });
-  eachSpan(geometry, steps, (x, width, [, value]) => { if (value) strip(statusClass(value), x, width); });
+  eachSpan(geometry, steps, (x, width, [, value]) => { if (value) strip(value, x, width); });
   /* A paused node can't report anything, so its last status doesn't carry on. */
   eachSpan(geometry, data.activities[node], (x, width, [, activity]) => { if (activity === "paused") strip(activity, x, width); });
 }
@@ -378,7 +378,7 @@ function point(at, node) {
     text += `; ${nameOf(node)} is ${activity}, seen as alive by ${alive}, suspect by ${suspect}, dead by ${dead} and left by ${gone}`;
     for (const [kind, nodes] of activity === "running" ? statuses : []) {
       const [, value] = valueAt(nodes[node], at);
-      if (value) text += `; ${kind}: ${value}`;
+      if (value) text += `; ${describeStatus(kind, value)}`;
     }
   }
   byId("pointer").textContent = text;

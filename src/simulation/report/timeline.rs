@@ -97,6 +97,10 @@ impl ChartSeries {
                     series.set_status("quorum", *node, at, status.as_str());
                     continue;
                 }
+                TranscriptEntry::Reachability { node, status, .. } => {
+                    series.set_status("reachability", *node, at, status.as_str());
+                    continue;
+                }
                 _ => continue,
             }
             changed_at.get_or_insert(at);

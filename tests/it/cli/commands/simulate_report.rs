@@ -438,9 +438,20 @@ fn browser_report_stops_where_the_run_stopped() {
     assert!(chart().contains("pause n1, 19 s to the end"), "{}", chart());
     assert!(!page.run("return data.faults").to_string().contains("crash"));
 
-    page.wait_for("#legend", "quorum: minority");
-    let minorities = page.run("return chart.querySelectorAll('rect.minority').length");
-    assert_eq!(minorities, 1);
+    for (class, words) in [
+        ("minority", "quorum: minority"),
+        ("cut_off", "reachability: cut off"),
+    ] {
+        page.wait_for("#legend", words);
+        let strips = page.run(&format!(
+            "return chart.querySelectorAll('rect.{class}').length"
+        ));
+        assert_eq!(strips, 1, "{words}");
+        let [x, y] = page.locate(&format!("rect.{class}"));
+        page.drag("mouse", [x, y], [x, y]);
+        page.wait_for("#pointer", "n3 is running");
+        page.wait_for("#pointer", words);
+    }
     assert_labels_are_legible(&page);
 
     for (fragment, range) in [
