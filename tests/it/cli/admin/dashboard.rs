@@ -461,8 +461,8 @@ fn browser_dashboard_marks_members_as_stale_while_cut_off() {
     let Some(page) = BrowserPage::open() else {
         return;
     };
-    let fixture = BrokerFixture::new(4);
-    let brokers = fixture.start_cluster(&[const { BrokerSecurity::Plain }; 4]);
+    let fixture = BrokerFixture::new(5);
+    let brokers = fixture.start_cluster(&[const { BrokerSecurity::Plain }; 5]);
     page.emulate("light", Viewport::DESKTOP);
     visit(&page, &fixture);
     let wait_for_rows = |marked: &str, green: &str| {
@@ -488,7 +488,7 @@ fn browser_dashboard_marks_members_as_stale_while_cut_off() {
         broker.process.stop();
     }
     page.wait_for("#verdict", "This node may be cut off");
-    wait_for_rows("1,2,3", "0");
+    wait_for_rows("1,2,3,4", "0");
     page.assert_readable();
 
     brokers[2].signal("CONT");
