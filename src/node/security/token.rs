@@ -284,7 +284,7 @@ mod tests {
     }
 
     #[test]
-    fn token_file_may_be_saved_on_windows() {
+    fn token_file_may_use_any_encoding_and_line_ending() {
         let text = "\u{feff}# Zoë\r\n8d6bff1b2c0e4a7f93\r\n";
         let file = tempfile::NamedTempFile::new().unwrap();
         for bytes in [
@@ -292,6 +292,7 @@ mod tests {
             text.encode_utf16().flat_map(u16::to_le_bytes).collect(),
             text.encode_utf16().flat_map(u16::to_be_bytes).collect(),
             b"# Zo\xeb\r\n8d6bff1b2c0e4a7f93".to_vec(),
+            text.replace('\n', "").into_bytes(),
         ] {
             std::fs::write(&file, bytes).unwrap();
             let token = TokenSource::File(file.path().to_owned()).read().unwrap();

@@ -71,7 +71,8 @@ impl Token {
     /// more than two. The error never includes the secret.
     pub fn new(secret: &str) -> Result<Self, TokenError> {
         // A byte order mark would turn a leading comment into a secret.
-        let lines = secret.trim_start_matches('\u{feff}').lines().map(str::trim);
+        let lines = secret.trim_start_matches('\u{feff}').split(['\n', '\r']);
+        let lines = lines.map(str::trim);
         let lines = lines.filter(|line| !line.is_empty() && !line.starts_with('#'));
         let secrets: Arc<[_]> = lines.map(parse_secret).collect::<Result<_, _>>()?;
         match secrets.len() {
