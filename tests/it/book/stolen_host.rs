@@ -30,7 +30,7 @@ ZEEBE_BROKER_CLUSTER_TOKENFILE=stolen/token phalanx broker --config stolen/node1
 on_honest() { phalanx "$@" --admin :9600 && phalanx "$@" --admin :9620; }
 touch $SIGNALS/stolen
 until [ -e $SIGNALS/listening ]; do sleep 0.1; done
-curl -s -H "Authorization: Bearer $(cat admin-token)" http://127.0.0.1:9610/members
+phalanx members --admin :9610 || true
 on_honest members --until 1=alive
 ```
 "#;
@@ -78,7 +78,7 @@ fn skipping_first_block_still_expels_thief() {
 
 /// Runs the page with the theft just before the procedure, which `edit` may change.
 fn paste(shell: &'static str, edit: impl Fn(&str) -> String) {
-    if !["curl", "openssl", shell].into_iter().all(require) {
+    if !["openssl", shell].into_iter().all(require) {
         return;
     }
     let signals = tempfile::tempdir().unwrap();
@@ -111,7 +111,7 @@ export MANAGEMENT_SERVER_TOKENFILE=admin-token PHALANX_ADMIN_TOKEN_FILE=admin-to
         pasted.expect("the page's commands should succeed");
         listener.join().unwrap()
     });
-    // `THEFT` sends the stolen token itself, which shows that the listener works.
+    // `THEFT` sends the stolen token itself, which shows that the client falls for the listener.
     assert_eq!(tokens, BTreeSet::from([STOLEN_TOKEN.to_owned()]));
 }
 
@@ -142,11 +142,14 @@ fn respond(mut stream: &TcpStream) -> Option<String> {
     let head: Vec<_> = lines.take_while(|line| !line.is_empty()).collect();
     let is_probe = head.first()?.starts_with("GET /startup");
     let status = if is_probe {
-        "204 No Content"
+        "200 OK"
     } else {
         "401 Unauthorized"
     };
-    let _ = write!(stream, "HTTP/1.1 {status}\r\nconnection: close\r\n\r\n");
+    let _ = write!(
+        stream,
+        "HTTP/1.1 {status}\r\ncontent-length: 0\r\nconnection: close\r\n\r\n"
+    );
     let token = head.iter().find_map(|line| line.split_once("Bearer "));
     token.map(|(_, token)| token.to_owned())
 }
