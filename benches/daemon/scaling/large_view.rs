@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use phalanx::admin::{AdminConfig, AdminServer};
-use phalanx::{Node, NodeBuilder};
+use phalanx::{LiveView, Node, NodeBuilder};
 use tokio::io::{AsyncReadExt, AsyncWriteExt, copy, sink};
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
@@ -13,9 +13,9 @@ use tokio::task::JoinSet;
 use crate::cluster::Cluster;
 use crate::meter::{Meter, list};
 
-const TIMEOUT: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(5);
 /// How much of the backlog a client reads, since an event stream has no end.
-const READ_LEN_MAX: u64 = 5_000_000;
+const READ_LEN_MAX: u64 = 3_000_000;
 
 pub(crate) async fn measure(meter: &mut Meter, scale: usize) -> Result<()> {
     let size = 310 * scale;
@@ -167,21 +167,28 @@ async fn changes(meter: &mut Meter, scale: usize, node: &Node) -> Result<()> {
 
 /// Measures clients that request a backlog of several megabytes and all stall before reading it.
 async fn subscribers(meter: &mut Meter, scale: usize, node: &Node) -> Result<()> {
-    let (admin, _server) = serve(node).await?;
-    let publisher = builder("publisher")
-        .contact_point(node.addr())
-        .start()
-        .await?;
-    publisher.ready().await?;
-    for round in 0..190 {
-        let changes = (0..230).map(|n| (format!("{n:0120}"), Some(round.to_string())));
-        let version = publisher.update_metadata(changes).await?;
-        publisher.wait_metadata_propagated(version, TIMEOUT).await?;
+    let cases = [
+        "GET /events: stalled clients",
+        "GET /events/recent: stalled clients",
+    ];
+    if !cases.iter().any(|case| meter.selects(case)) {
+        return Ok(());
     }
-    publisher.leave(TIMEOUT).await;
+    let (admin, _server) = serve(node).await?;
+    // Each member's metadata is announced in an event that lists its keys.
+    let keys: Vec<_> = (0..230).map(|n| format!("{n:0120}")).collect();
+    for number in 0..150 {
+        let id = format!("publisher-{number}");
+        let joiner = builder(&id).contact_point(node.addr());
+        let joiner = keys.iter().fold(joiner, |it, key| it.metadata(key, "v"));
+        let publisher = joiner.start().await?;
+        let has_keys = |view: &LiveView| view.get(&id).is_some_and(|it| it.get(&keys[0]).is_some());
+        node.wait_until(has_keys).await?;
+        publisher.leave(TIMEOUT).await;
+    }
     let resumed = format!("/events?after={}-1", node.local().record().generation.get());
     let size = 7 * scale;
-    for (name, path) in [("/events", &*resumed), ("/events/recent", "/events/recent")] {
+    for (case, path) in cases.into_iter().zip([&resumed, "/events/recent"]) {
         let stall = async || {
             let mut streams = Vec::new();
             for _ in 0..size {
@@ -192,9 +199,7 @@ async fn subscribers(meter: &mut Meter, scale: usize, node: &Node) -> Result<()>
             }
             Ok(())
         };
-        meter
-            .call(&format!("GET {name}: stalled clients"), size, stall)
-            .await?;
+        meter.call(case, size, stall).await?;
     }
     Ok(())
 }

@@ -99,6 +99,11 @@ impl Meter {
         Ok(memory_kib)
     }
 
+    /// Returns whether the filter includes `case`.
+    pub(crate) fn selects(&self, case: &str) -> bool {
+        case.contains(&self.filter)
+    }
+
     pub(crate) fn path(&self, name: &str) -> PathBuf {
         self.directory.path().join(name)
     }
@@ -122,7 +127,7 @@ impl Meter {
         cpu: impl Fn() -> Result<Duration>,
         mut work: impl AsyncFnMut() -> Result<u32>,
     ) -> Result<Option<Cost>> {
-        if !case.contains(&self.filter) {
+        if !self.selects(case) {
             return Ok(None);
         }
         eprintln!("{case}, {size}");
