@@ -28,7 +28,7 @@ use crate::term::output::one_line;
 use phalanx_node::TokenSource;
 use phalanx_node::runtime::system::SystemTcpStream;
 use phalanx_protocol::crypto::Token;
-use phalanx_trust::read_certificates;
+use phalanx_trust::{read_certificates, read_system_roots};
 
 const TOKEN_VAR: &str = "PHALANX_ADMIN_TOKEN";
 const TOKEN_FILE_VAR: &str = "PHALANX_ADMIN_TOKEN_FILE";
@@ -118,7 +118,7 @@ fn tls_help(error: &io::Error) -> String {
         CertificateError::UnknownIssuer
         | CertificateError::BadSignature
         | CertificateError::UnsupportedSignatureAlgorithmForPublicKeyContext { .. } => {
-            format!("point {CA_VAR} at the CA that signed the port's certificate")
+            choose_ca_help()
         }
         _ => {
             "reissue management.server.ssl.certificate, for example with `phalanx certs node`. It \
@@ -126,6 +126,10 @@ fn tls_help(error: &io::Error) -> String {
                 .to_owned()
         }
     }
+}
+
+fn choose_ca_help() -> String {
+    format!("point {CA_VAR} at the CA that signed the port's certificate")
 }
 
 /// Returns whether a request failed for lack of a client certificate. In TLS 1.3, the client only
@@ -173,14 +177,14 @@ pub(super) fn token() -> Result<Option<(&'static str, HeaderValue)>, ClientError
 /// that is unset.
 fn tls_config() -> Result<Arc<ClientConfig>, ClientErrorKind> {
     let certificates = match env::var_os(CA_VAR) {
-        Some(file) => read_certificates(file.as_ref()).map_err(|error| {
-            ClientErrorKind::InvalidRequest(ErrorReport {
-                help: error.remedy(),
-                ..format!("{CA_VAR}: {}", one_line(&error)).into()
-            })
-        })?,
-        None => rustls_native_certs::load_native_certs().certs,
+        Some(file) => read_certificates(file.as_ref()).map_err(|error| ErrorReport {
+            help: error.remedy(),
+            ..format!("{CA_VAR}: {}", one_line(&error)).into()
+        }),
+        None => read_system_roots()
+            .map_err(|error| ErrorReport::new(one_line(&error), choose_ca_help())),
     };
+    let certificates = certificates.map_err(ClientErrorKind::InvalidRequest)?;
     let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(certificates);
     let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());

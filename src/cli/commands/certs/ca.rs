@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use super::{DAY, show};
 use crate::term::exit::{CommandError, CommandResult};
-use crate::term::output::print;
+use crate::term::output::{print, print_warning};
 use phalanx_common::{Timestamp, UtcDateTime, shell_quote};
 use phalanx_node::wall_clock;
 use phalanx_trust::Passphrase;
@@ -62,7 +62,9 @@ fn create_ca(args: &CaArgs, now: Timestamp) -> Result<String, CommandError> {
     let certificate = show(&certificate);
     let key = show(&key);
     if secret.is_none() {
-        eprintln!("warning: {key} is not encrypted. Use --key-password-file to encrypt it");
+        print_warning(format!(
+            "{key} is not encrypted. Use --key-password-file to encrypt it"
+        ));
     }
     let password = args.key_password_file.as_ref().map(|file| {
         let file = shell_quote(file);

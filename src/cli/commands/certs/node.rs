@@ -10,7 +10,7 @@ use super::{DAY, absolute, show};
 use crate::settings::{RedactingParser, with_default_host};
 use crate::term::error::ErrorReport;
 use crate::term::exit::{CommandError, CommandResult};
-use crate::term::output::print;
+use crate::term::output::{print, print_warning};
 use phalanx_common::{Timestamp, UtcDateTime, escape_line, needs_escaping};
 use phalanx_config::ContactPoint;
 use phalanx_config::schema::{SettingKey, table};
@@ -138,9 +138,9 @@ impl NodeCertArgs {
             );
         }
         if has_settings && self.contact.is_empty() {
-            eprintln!(
-                "warning: no contact points given, so each node will form its own cluster. Pass \
-                 --contact or set initialContactPoints in each file"
+            print_warning(
+                "no contact points given, so each node will form its own cluster. Pass \
+                 --contact or set initialContactPoints in each file",
             );
         }
         Ok(text)

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use super::show;
 use crate::term::exit::{CommandError, CommandResult};
-use crate::term::output::print;
+use crate::term::output::{print, print_warning};
 use phalanx_common::UtcDateTime;
 use phalanx_node::wall_clock;
 use phalanx_trust::{CertFileInspection, Passphrase, RevocationList};
@@ -31,11 +31,11 @@ fn revoke(args: &RevokeArgs) -> Result<String, CommandError> {
     let inspection = CertFileInspection::read(&args.file, None, password.as_ref(), wall_clock())?;
     let first = &inspection.infos[0];
     if first.is_ca {
-        eprintln!(
-            "warning: {} is a CA, so nodes will refuse every certificate below it. A node \
+        print_warning(format!(
+            "{} is a CA, so nodes will refuse every certificate below it. A node \
              that lists an intermediate without this CA needs the intermediate revoked as well",
             first.subject
-        );
+        ));
     }
     let key = first.key_sha256;
     let subject = abbreviate_hashes(&first.subject);
@@ -45,11 +45,11 @@ fn revoke(args: &RevokeArgs) -> Result<String, CommandError> {
         let is_new = !to.exists();
         RevocationList::append(to, &entry)?;
         if is_new {
-            eprintln!(
-                "warning: created {}, so no running node is using it yet. Check that this is the \
+            print_warning(format!(
+                "created {}, so no running node is using it yet. Check that this is the \
                  nodes' revokedCertificatesPath",
                 show(to)
-            );
+            ));
         }
     }
     Ok(entry)

@@ -65,3 +65,16 @@ fn token_is_not_sent_in_plaintext_to_other_servers() {
         }
     }
 }
+
+#[cfg(target_os = "linux")]
+#[test]
+fn endless_system_roots_are_refused() {
+    let admin = serve_with_headers(|_| (200, "", String::new()));
+    let variables = [
+        ("PHALANX_ADMIN", format!("https://{admin}")),
+        ("SSL_CERT_FILE", "/dev/zero".to_owned()),
+    ];
+    let (code, _, err) = run(phalanx(&variables).arg("ready"));
+    assert_eq!(code, Some(1), "{err}");
+    assert!(err.contains("help: point PHALANX_ADMIN_CA"), "{err}");
+}
