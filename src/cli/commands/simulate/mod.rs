@@ -21,7 +21,7 @@ use std::str::FromStr;
 use serde_json::json;
 
 use crate::term::exit::{CommandError, CommandResult, ExitStatus};
-use crate::term::output::{OutputFormat, print, print_json};
+use crate::term::output::{OutputFormat, print, print_json, print_stderr};
 use overrides::Overrides;
 use phalanx_common::escape_line;
 use phalanx_simulation::scenario;
@@ -105,7 +105,7 @@ pub(crate) fn run(args: &SimulateArgs) -> CommandResult {
     if let Some(settings) = overrides.describe() {
         match args.format {
             OutputFormat::Human => print(&settings)?,
-            OutputFormat::Json => eprintln!("{settings}"),
+            OutputFormat::Json => print_stderr(&settings),
         }
     }
     let scenarios = files::load(&args.files, &overrides.settings)

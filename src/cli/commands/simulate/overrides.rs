@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use crate::term::output::report_warnings;
+use crate::term::output::{print_warning, report_warnings};
 use phalanx_common::{escape_line, shell_quote};
 use phalanx_config::schema::{self, SettingKey};
 use phalanx_config::{
@@ -103,9 +103,9 @@ fn warn_of_variables() {
             None => "settings belong under `nodes.config`".to_owned(),
         };
         let name = escape_line(&name);
-        eprintln!(
-            "warning: {name} is ignored because simulations only read the scenario; {advice}"
-        );
+        print_warning(format!(
+            "{name} is ignored because simulations only read the scenario; {advice}"
+        ));
     }
 }
 

@@ -9,6 +9,7 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 
 use super::printable;
 use super::seed_sweep::{SeedRun, SeedRunResult};
+use crate::term::output::{print_stderr, print_warning};
 use phalanx_common::needs_escaping;
 use phalanx_simulation::report::{
     FaultImpact, HtmlReportMeta, IndexedRun, index_page, is_index_page, page,
@@ -120,11 +121,11 @@ impl PageIndex {
         let existing = fs::read(&file).ok();
         match (existing.as_deref().map(is_index_page), self.runs.len()) {
             (None | Some(false), ..=1) => {}
-            (Some(false), _) => eprintln!(
-                "warning: not overwriting {}, which isn't an index of reports; give --report a \
+            (Some(false), _) => print_warning(format!(
+                "not overwriting {}, which isn't an index of reports; give --report a \
                  directory of its own",
                 printable(&file)
-            ),
+            )),
             _ => self.announce("index", &file, &fs::write(&file, index_page(&self.runs))),
         }
         !self.has_unwritten_pages
@@ -132,10 +133,10 @@ impl PageIndex {
 
     fn announce(&mut self, what: &str, file: &Path, written: &io::Result<()>) {
         match written {
-            Ok(()) => eprintln!("{what}: {}", printable(file)),
+            Ok(()) => print_stderr(format!("{what}: {}", printable(file))),
             Err(error) => {
                 self.has_unwritten_pages = true;
-                eprintln!("error: cannot write {}: {error}", printable(file));
+                print_stderr(format!("error: cannot write {}: {error}", printable(file)));
             }
         }
     }
