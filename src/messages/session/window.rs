@@ -22,10 +22,17 @@ pub(crate) struct SendWindow {
 }
 
 /// The credit that we have granted the peer.
+///
+/// Incoming bytes are *charged*, then *released* once they have been consumed, and finally
+/// *returned* to the peer as new credit.
 #[derive(Debug)]
 pub(crate) struct ReceiveWindow {
     traffic: Traffic,
+    size: u32,
+    /// How many more bytes the peer may send.
     available: u32,
+    /// Bytes that have been released but not yet returned.
+    owed: u32,
 }
 
 impl Traffic {
@@ -75,8 +82,13 @@ impl SendWindow {
 }
 
 impl ReceiveWindow {
-    pub(crate) const fn new(traffic: Traffic, available: u32) -> Self {
-        Self { traffic, available }
+    pub(crate) const fn new(traffic: Traffic, size: u32) -> Self {
+        Self {
+            traffic,
+            size,
+            available: size,
+            owed: 0,
+        }
     }
 
     /// Counts `len` incoming bytes against the peer's credit, which they must not exceed.
@@ -86,12 +98,35 @@ impl ReceiveWindow {
         Ok(())
     }
 
-    /// Records that the peer is being sent `more` bytes of credit.
-    pub(crate) const fn grant(&mut self, more: u32) {
-        self.available += more;
+    pub(crate) const fn release(&mut self, len: u32) {
+        self.owed += len;
     }
 
-    pub(crate) const fn available(&self) -> u32 {
-        self.available
+    /// Returns the credit for all released bytes, which the caller must send to the peer.
+    pub(crate) fn return_credit(&mut self) -> u32 {
+        self.return_credit_and_resize(self.size)
+    }
+
+    /// Like [`Self::return_credit`], but adjusts the credit to move the size towards `wanted`.
+    ///
+    /// The adjustment is limited to the number of bytes released, so the window can at most double
+    /// each time it is drained.
+    pub(crate) fn return_credit_and_resize(&mut self, wanted: u32) -> u32 {
+        let owed = std::mem::take(&mut self.owed);
+        let size = wanted.clamp(self.size.saturating_sub(owed), self.size + owed);
+        let more = size + owed - self.size;
+        self.size = size;
+        self.available += more;
+        more
+    }
+
+    /// Returns whether enough credit has accumulated to be worth a frame.
+    pub(crate) const fn is_credit_due(&self) -> bool {
+        self.owed > self.size / 4
+    }
+
+    /// Returns whether we owe credit that the peer might need in order to send `len` bytes.
+    pub(crate) const fn is_holding_back(&self, len: u32) -> bool {
+        self.owed > 0 && self.available < len
     }
 }
