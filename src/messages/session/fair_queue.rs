@@ -6,19 +6,22 @@
 //! most half of the window.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound;
 
 use bytes::Bytes;
+
+use super::event::CallId;
 
 #[derive(Debug, Default)]
 pub(crate) struct FairQueue {
     by_subject: BTreeMap<Bytes, SubjectQueue>,
     /// The oldest queued call for each subject.
-    heads: BTreeSet<u64>,
+    heads: BTreeSet<CallId>,
 }
 
 #[derive(Debug, Default)]
 struct SubjectQueue {
-    waiting: BTreeSet<u64>,
+    waiting: BTreeSet<CallId>,
     in_flight: u32,
     /// Total size of the calls in flight. Only the peer knows how much of this its handlers have
     /// consumed.
@@ -37,7 +40,7 @@ pub(crate) struct PeerCredit {
 }
 
 impl FairQueue {
-    pub(crate) fn push(&mut self, id: u64, subject: &Bytes) {
+    pub(crate) fn push(&mut self, id: CallId, subject: &Bytes) {
         let queue = self.by_subject.entry(subject.clone()).or_default();
         if queue.waiting.is_empty() {
             self.heads.insert(id);
@@ -46,7 +49,7 @@ impl FairQueue {
     }
 
     /// Removes a call from the queue.
-    pub(crate) fn remove(&mut self, id: u64, subject: &Bytes) {
+    pub(crate) fn remove(&mut self, id: CallId, subject: &Bytes) {
         if let Some(queue) = self.by_subject.get_mut(subject) {
             queue.waiting.remove(&id);
             if self.heads.remove(&id)
@@ -79,9 +82,10 @@ impl FairQueue {
         }
     }
 
-    /// Returns the lowest id, at or after `from`, that is at the head of its subject's queue.
-    pub(crate) fn head(&self, from: u64) -> Option<u64> {
-        self.heads.range(from..).next().copied()
+    /// Returns the oldest call after `previous` that is at the head of its subject's queue.
+    pub(crate) fn head_after(&self, previous: Option<CallId>) -> Option<CallId> {
+        let start = previous.map_or(Bound::Unbounded, Bound::Excluded);
+        self.heads.range((start, Bound::Unbounded)).next().copied()
     }
 
     /// Returns whether starting a call of `len` bytes would leave enough credit for other subjects.
