@@ -39,7 +39,7 @@ const CASES: &[(i32, &str, &str, &[&str])] = &[
         3,
         "zeebe.broker.network.security.certificateChainPath",
         "cut.pem",
-        &["truncated", "copy the file from its source"],
+        &["truncated", "from its source again"],
     ),
     (
         3,
