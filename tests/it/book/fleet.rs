@@ -22,7 +22,9 @@ impl Fleet {
     fn new() -> Self {
         let directory = TempDir::new().unwrap();
         let mut certs = isolated_command(env!("CARGO_BIN_EXE_phalanx"));
-        certs.args(["certs", "dev", "certs"]);
+        certs
+            .args(["certs", "dev", "certs"])
+            .current_dir(&directory);
         let mut certs = ChildProcess::spawn("certs", &mut certs, directory.path());
         assert!(certs.wait(TIMEOUT).success());
         Self {
@@ -43,6 +45,7 @@ impl Fleet {
                 0
             };
             let mut command = isolated_command(&program);
+            command.current_dir(&self.directory);
             command.arg(&id).arg(format!("127.0.0.1:{port}"));
             command.arg(format!("localhost:{}", self.contact_port));
             let worker = ChildProcess::spawn(&id, &mut command, self.directory.path());
