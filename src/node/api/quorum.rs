@@ -67,7 +67,9 @@ impl Node {
     #[must_use]
     pub fn watch_quorum(&self) -> QuorumReceiver {
         self.start_quorum_tracking();
-        StatusReceiver::new(&self.shared, self.shared.quorum.subscribe())
+        StatusReceiver::new(&self.shared, self.shared.quorum.subscribe(), |_| {
+            QuorumStatus::Unknown
+        })
     }
 
     /// Starts polling the voters, or warns if there are none.

@@ -8,10 +8,10 @@ impl Node {
     /// Returns whether this node is cut off, meaning that most of the members it expects are
     /// silent.
     ///
-    /// A node doesn't expect a member that has left, exited or only just joined, nor a dead one
-    /// that it has done without for 30 seconds while connected. A refused connection isn't silence,
-    /// and an even split goes to the side with the lowest id. With the default timings, the smaller
-    /// side of a partition knows within 10 seconds.
+    /// A node doesn't expect a member that has left, exited or only just joined. While connected, it
+    /// also stops expecting one that has been dead for 30 seconds or replaced by a new member. A
+    /// refused connection isn't silence, and an even split goes to the side with the lowest id. With
+    /// the default timings, the smaller side of a partition knows within 10 seconds.
     ///
     /// This needs no settings, so it suits fleets whose members come and go. It is only a local
     /// observation, though. If two sides must never act at once, use [`Node::quorum`].
@@ -39,9 +39,11 @@ impl Node {
             return Reachability::CutOff;
         }
         let was_suspended = shared.suspension.is_unnoticed(&shared.clock);
-        match shared.core().reachability(shared.clock.now()) {
-            Reachability::Connected if was_suspended => Reachability::Unknown,
-            status => status,
+        let status = shared.core().reachability(shared.clock.now());
+        if was_suspended {
+            after_suspension(status)
+        } else {
+            status
         }
     }
 
@@ -61,9 +63,20 @@ impl Node {
     /// ```
     #[must_use]
     pub fn watch_reachability(&self) -> ReachabilityReceiver {
-        StatusReceiver::new(&self.shared, self.shared.reachability.subscribe())
+        StatusReceiver::new(
+            &self.shared,
+            self.shared.reachability.subscribe(),
+            after_suspension,
+        )
     }
 }
 
 /// Watches whether a node is cut off. Created by [`Node::watch_reachability`].
 pub type ReachabilityReceiver = StatusReceiver<Reachability>;
+
+const fn after_suspension(status: Reachability) -> Reachability {
+    match status {
+        Reachability::Connected => Reachability::Unknown,
+        _ => status,
+    }
+}

@@ -1,5 +1,7 @@
 //! Lets the application follow the quorum status or the node's reachability.
 
+use std::sync::{Arc, Weak};
+
 use tokio::sync::watch;
 
 #[cfg(doc)]
@@ -31,13 +33,24 @@ use crate::state::shared::{NodeState, NodeStatus, wait_stopped};
 pub struct StatusReceiver<T> {
     latest: watch::Receiver<T>,
     progress: watch::Receiver<NodeStatus>,
+    shared: Weak<NodeState>,
+    /// What remains of a status that was published before a suspension.
+    after_suspension: fn(T) -> T,
 }
 
 impl<T: Copy> StatusReceiver<T> {
-    pub(super) fn new(shared: &NodeState, mut latest: watch::Receiver<T>) -> Self {
+    pub(super) fn new(
+        shared: &Arc<NodeState>,
+        mut latest: watch::Receiver<T>,
+        after_suspension: fn(T) -> T,
+    ) -> Self {
         latest.mark_changed();
-        let progress = shared.status.subscribe();
-        Self { latest, progress }
+        Self {
+            latest,
+            progress: shared.status.subscribe(),
+            shared: Arc::downgrade(shared),
+            after_suspension,
+        }
     }
 
     /// Waits for a status that hasn't been seen yet.
@@ -86,12 +99,24 @@ impl<T: Copy> StatusReceiver<T> {
     /// Returns the latest status without marking it as seen.
     #[must_use]
     pub fn borrow(&self) -> T {
-        *self.latest.borrow()
+        let correct = self.correction();
+        correct(*self.latest.borrow())
     }
 
     /// Returns the latest status and marks it as seen.
     #[must_use]
     pub fn borrow_and_update(&mut self) -> T {
-        *self.latest.borrow_and_update()
+        let correct = self.correction();
+        correct(*self.latest.borrow_and_update())
+    }
+
+    /// Must be called before reading the status, since the driver may catch up in between.
+    fn correction(&self) -> fn(T) -> T {
+        let running = self.shared.upgrade().filter(|it| !it.is_stopped());
+        if running.is_some_and(|it| it.suspension.is_unnoticed(&it.clock)) {
+            self.after_suspension
+        } else {
+            |status| status
+        }
     }
 }

@@ -88,6 +88,11 @@ impl QuorumPublisher {
         );
     }
 
+    /// Makes readers look again, even if the status hasn't changed.
+    pub(crate) fn notify(&self) {
+        self.latest.send_modify(|_| ());
+    }
+
     pub(crate) fn subscribe(&self) -> watch::Receiver<QuorumStatus> {
         self.latest.subscribe()
     }

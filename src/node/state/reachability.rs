@@ -13,6 +13,11 @@ pub(crate) struct ReachabilityPublisher {
 }
 
 impl ReachabilityPublisher {
+    /// Makes readers look again, even if the status hasn't changed.
+    pub(crate) fn notify(&self) {
+        self.latest.send_modify(|_| ());
+    }
+
     pub(crate) fn subscribe(&self) -> watch::Receiver<Reachability> {
         self.latest.subscribe()
     }

@@ -2,7 +2,7 @@
 //!
 //! Live members are expected, apart from newcomers. Otherwise, a batch of workers that crashed on
 //! startup would outnumber the rest. A member that dies in silence may be across a partition, so
-//! it stays expected until this node has done without it for [`GRACE_PERIOD`].
+//! it stays expected until it is replaced or this node has done without it for [`GRACE_PERIOD`].
 //!
 //! Only these two exceptions are stored, so a stable cluster costs no memory.
 
@@ -52,7 +52,7 @@ impl ExpectedMembers {
     pub(super) fn expects(&self, context: &MembershipContext, id: &MemberId) -> bool {
         match context.swim.member(id.as_str()) {
             Some(member) if member.state().is_live() => !self.is_newcomer(context, id),
-            // A dead member can turn out to have left or to be untrusted, without an event.
+            // A dead member can turn out to be untrusted, without an event.
             Some(member) => {
                 self.missing.contains_key(id)
                     && member.state() == MemberState::Dead
@@ -78,6 +78,15 @@ impl ExpectedMembers {
 
     pub(super) fn missing_len(&self) -> usize {
         self.missing.len()
+    }
+
+    pub(super) fn is_missing(&self, id: &MemberId) -> bool {
+        self.missing.contains_key(id)
+    }
+
+    pub(super) fn longest_missing(&self) -> Option<&MemberId> {
+        let (id, _) = self.missing.iter().min_by_key(|(_, died_at)| **died_at)?;
+        Some(id)
     }
 
     pub(super) fn handle_joined(&mut self, context: &MembershipContext, member: &Member) {

@@ -89,8 +89,10 @@ enum Standing {
     Connected {
         since: Timestamp,
     },
-    /// The node was paused, and no roll call has finished since.
-    Resumed,
+    /// The node was paused while connected, and no roll call has finished since.
+    Resumed {
+        connected_since: Timestamp,
+    },
     CutOff {
         unanswered: BTreeSet<MemberId>,
     },
@@ -128,7 +130,7 @@ impl ReachabilityTracker {
         match self.standing {
             Standing::CutOff { .. } => Reachability::CutOff,
             Standing::Connected { .. } if !is_pause(context, late_by) => Reachability::Connected,
-            Standing::Connected { .. } | Standing::Resumed => Reachability::Unknown,
+            Standing::Connected { .. } | Standing::Resumed { .. } => Reachability::Unknown,
         }
     }
 
@@ -154,6 +156,9 @@ impl ReachabilityTracker {
     pub(crate) fn handle_event(&mut self, context: &MembershipContext, event: &SwimEvent) {
         match event {
             SwimEvent::MemberJoined(member) => {
+                if !self.expected.is_missing(member.id()) {
+                    self.replace_missing_member(context);
+                }
                 self.expected.handle_joined(context, member);
                 if let Some(call) = &mut self.call {
                     call.add(member.id());
@@ -169,6 +174,9 @@ impl ReachabilityTracker {
                 cause: DeathCause::Unresponsive,
             } => {
                 self.expected.handle_silent_death(context, member.id());
+                if let Standing::CutOff { unanswered } = &mut self.standing {
+                    unanswered.insert(member.id().clone());
+                }
                 // The suspicion has already had its roll call, which a few deaths can't overturn.
                 let is_significant = self.expected.missing_len() * 4 >= live_len(context);
                 self.needs_call |= is_significant && !self.is_cut_off();
@@ -177,6 +185,18 @@ impl ReachabilityTracker {
                 self.forget(member.id());
             }
             _ => {}
+        }
+    }
+
+    /// Lets a new member take the place of a dead one. Otherwise, a fleet that replaces its hosts
+    /// quickly would expect more members than it has ever had.
+    fn replace_missing_member(&mut self, context: &MembershipContext) {
+        let Standing::Connected { since } = self.standing else {
+            return;
+        };
+        self.expected.do_without(since, context.now);
+        if let Some(id) = self.expected.longest_missing().cloned() {
+            self.forget(&id);
         }
     }
 
@@ -198,7 +218,9 @@ impl ReachabilityTracker {
         self.expected.handle_doubt(context, paused_at);
         if let Standing::Connected { since } = self.standing {
             self.expected.do_without(since, paused_at);
-            self.standing = Standing::Resumed;
+            self.standing = Standing::Resumed {
+                connected_since: since,
+            };
         }
         self.call = None;
         self.needs_call = true;
@@ -352,9 +374,14 @@ impl ReachabilityTracker {
                 let rest = round_length(context).saturating_mul(samples as u32);
                 self.round_at = now + rest;
                 self.call = None;
-                if !matches!(self.standing, Standing::Connected { .. }) {
-                    self.standing = Standing::Connected { since: now };
-                }
+                let since = match self.standing {
+                    Standing::Connected { since }
+                    | Standing::Resumed {
+                        connected_since: since,
+                    } => since,
+                    Standing::CutOff { .. } => now,
+                };
+                self.standing = Standing::Connected { since };
             }
             Some(Verdict::Failed { unanswered }) => {
                 self.standing = Standing::CutOff { unanswered };

@@ -7,7 +7,7 @@ use phalanx::members::Role;
 use phalanx::simulation::{Testbed, for_each_seed};
 use phalanx::{Node, NodeBuilder, QuorumStatus, Reachability};
 use phalanx_test_support::{quick_or_full, seeds};
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::faulty_runtime::{Fault, FaultyRuntime};
 
@@ -89,6 +89,19 @@ fn losing_every_gateway_cuts_off_no_broker() {
         for broker in brokers {
             assert_eq!(broker.diagnosis().problems, []);
         }
+        Ok(())
+    });
+}
+
+#[test]
+fn broker_without_gateways_notices_later_isolation() {
+    for_each_seed(seeds(1..=5), async |network| {
+        let nodes = cluster(&network, 7).await;
+        network.partition(&[&[0, 1, 2], &[3, 4, 5, 6]]);
+        sleep(Duration::from_secs(25)).await;
+        network.partition(&[&[0], &[1, 2], &[3, 4, 5, 6]]);
+        sleep(Duration::from_secs(20)).await;
+        poll_for(60, || assert!(is_cut_off(&nodes[0]))).await;
         Ok(())
     });
 }
@@ -189,7 +202,12 @@ fn statuses_are_unknown_right_after_suspension() {
             let node = NodeBuilder::from(config).start().await?;
             let _others = (voter(1).start().await?, voter(2).start().await?);
             sleep(Duration::from_secs(15)).await;
-            let statuses = || (node.quorum(), node.reachability());
+            let (quorum, reachability) = (node.watch_quorum(), node.watch_reachability());
+            let statuses = || {
+                let statuses = (node.quorum(), node.reachability());
+                assert_eq!((quorum.borrow(), reachability.borrow()), statuses);
+                statuses
+            };
             assert_eq!(
                 statuses(),
                 (QuorumStatus::Majority, Reachability::Connected)
@@ -206,4 +224,23 @@ fn statuses_are_unknown_right_after_suspension() {
             Ok(())
         });
     }
+}
+
+/// A lone node is connected again as soon as it wakes, so its published status never changes.
+#[test]
+fn watcher_that_saw_suspension_is_woken_afterwards() {
+    for_each_seed([1], async |network| {
+        let mut config = network.node(0).config()?;
+        let runtime = FaultyRuntime::new(config.runtime.take().unwrap());
+        config.runtime = Some(runtime.clone());
+        let node = NodeBuilder::from(config).start().await?;
+        let mut status = node.watch_reachability();
+        let is_connected = |status: &Reachability| *status == Reachability::Connected;
+        status.wait_for(is_connected).await?;
+
+        runtime.inject(Fault::Suspended(Duration::from_secs(60)));
+        assert_eq!(status.borrow_and_update(), Reachability::Unknown);
+        timeout(Duration::from_secs(15), status.wait_for(is_connected)).await??;
+        Ok(())
+    });
 }

@@ -176,6 +176,42 @@ fn status_ends_when_dead_members_expire() {
 }
 
 #[test]
+fn minority_that_forms_in_two_steps_stays_cut_off() {
+    for seed in seeds(1..=10) {
+        let mut fleet = Fleet::stable(5, seed);
+        fleet.split_off(2);
+        fleet.run_healthy(secs(15));
+        let (minority, _) = fleet.split_off(2);
+        fleet.members.clear();
+        fleet.expect_within(NOTICE_TIME, &minority, CutOff);
+        fleet.run_with(secs(120), &minority, CutOff);
+    }
+}
+
+/// The departed members' hosts are gone too, so only the others can tell the minority of the leaves.
+#[test]
+fn status_ends_at_heal_although_most_members_left_meanwhile() {
+    for count in [1, 2] {
+        for seed in seeds(1..=10) {
+            let mut fleet = Fleet::stable(14, seed);
+            let (minority, partition) = fleet.split_off(count);
+            fleet.expect_within(NOTICE_TIME, &minority, CutOff);
+            let departed = fleet.draw(9);
+            for node in &departed {
+                fleet.network.leave(*node);
+            }
+            fleet.run_healthy(secs(6));
+            let remaining = [&minority[..], &fleet.members].concat();
+            let gone = FaultRule::partition(&[&departed, &remaining]);
+            fleet.network.add_rule(gone);
+            fleet.run_with(secs(150), &minority, CutOff);
+            fleet.network.remove_rule(partition);
+            fleet.expect_within(secs(15), &minority, Connected);
+        }
+    }
+}
+
+#[test]
 fn new_members_end_the_status() {
     for seed in seeds(1..=10) {
         let mut fleet = Fleet::stable(9, seed);
@@ -328,6 +364,45 @@ fn healthy_fleet_replaces_every_member() {
             }
             fleet.run_healthy(secs(30));
         }
+    }
+}
+
+/// Several hosts are lost within one grace period, but the fleet never shrinks.
+#[test]
+fn healthy_fleet_replaces_lost_hosts_quickly() {
+    for (size, pace) in [(3, secs(15)), (3, secs(8)), (5, secs(5)), (10, secs(3))] {
+        for seed in seeds(1..=20) {
+            println!("{size} members, one every {pace:?}");
+            let mut fleet = Fleet::stable(size, seed);
+            for _ in 0..2 * size {
+                let oldest = fleet.members.remove(0);
+                fleet.grow();
+                fleet.run_healthy(secs(2));
+                fleet.network.vanish(oldest);
+                fleet.run_healthy(pace - secs(2));
+            }
+            fleet.run_healthy(secs(30));
+        }
+    }
+}
+
+#[test]
+fn pause_does_not_restart_grace_period() {
+    for seed in seeds(1..=10) {
+        let mut fleet = Fleet::stable(9, seed);
+        for node in fleet.members.drain(..3) {
+            fleet.network.vanish(node);
+        }
+        fleet.run_healthy(secs(33));
+        let paused = fleet.members[5];
+        fleet.network.pause(paused);
+        fleet.run_healthy(secs(3));
+        fleet.network.resume(paused);
+        fleet.run_healthy(secs(24));
+        for node in fleet.members.drain(..2) {
+            fleet.network.vanish(node);
+        }
+        fleet.run_healthy(secs(30));
     }
 }
 
