@@ -37,9 +37,6 @@ use phalanx_protocol::{Membership, PropagationBarrier};
 
 /// How long members get to acknowledge the announcement, on top of the leave's timeout.
 const ANNOUNCE_TIMEOUT_MIN: Duration = Duration::from_millis(500);
-/// How long to wait for a member's death after losing its connection with unconfirmed replies. If
-/// the member lives, no amount of waiting will deliver them.
-const DEATH_TIMEOUT: Duration = Duration::from_secs(10);
 const DEATH_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Tracks a leave in progress, and whether it timed out.
@@ -165,14 +162,15 @@ async fn prepare(shared: Arc<NodeState>, timeout: Duration, propagated_version: 
 }
 
 /// Gives the cluster time to explain a lost connection, since a crashed member's connections close
-/// before it is declared dead.
+/// before it is declared dead. If the member lives, no amount of waiting will deliver its replies.
 async fn wait_for_lost_recipients(shared: &NodeState) {
     let all_dead = async {
         while !live_unconfirmed_recipients(shared).is_empty() {
             sleep(DEATH_POLL_INTERVAL).await;
         }
     };
-    let _ = timeout(DEATH_TIMEOUT, all_dead).await;
+    let limit = shared.core().failure_timeout();
+    let _ = timeout(limit, all_dead).await;
 }
 
 /// Returns the other live members that may be missing a reply or the end of a stream.
