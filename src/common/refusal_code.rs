@@ -152,7 +152,7 @@ codes! {
     ConnectionClosed = 41 transient,
     /// The member id belongs to a node with a different key, which is still considered live.
     IdNotFreeYet = 42 transient,
-    /// The certificate's key, or the key of a CA in its chain, has been revoked.
+    /// The certificate's key, or the key of a CA in its chain, has been revoked or disabled.
     CertificateRevoked = 43 permanent,
     /// The certificate isn't trusted, but its owner is about to switch to one that is.
     CertificateOutdated = 44 transient,

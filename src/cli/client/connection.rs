@@ -28,7 +28,7 @@ use crate::term::output::one_line;
 use phalanx_node::TokenSource;
 use phalanx_node::runtime::system::SystemTcpStream;
 use phalanx_protocol::crypto::Token;
-use phalanx_trust::{read_certificates, read_system_roots};
+use phalanx_trust::{ServerVerifier, read_system_roots};
 
 const TOKEN_VAR: &str = "PHALANX_ADMIN_TOKEN";
 const TOKEN_FILE_VAR: &str = "PHALANX_ADMIN_TOKEN_FILE";
@@ -176,22 +176,27 @@ pub(super) fn token() -> Result<Option<(&'static str, HeaderValue)>, ClientError
 /// Builds a client configuration that trusts the CAs in `PHALANX_ADMIN_CA`, or the system CAs if
 /// that is unset.
 fn tls_config() -> Result<Arc<ClientConfig>, ClientErrorKind> {
-    let certificates = match env::var_os(CA_VAR) {
-        Some(file) => read_certificates(file.as_ref()).map_err(|error| ErrorReport {
-            help: error.remedy(),
-            ..format!("{CA_VAR}: {}", one_line(&error)).into()
-        }),
-        None => read_system_roots()
-            .map_err(|error| ErrorReport::new(one_line(&error), choose_ca_help())),
-    };
-    let certificates = certificates.map_err(ClientErrorKind::InvalidRequest)?;
-    let mut roots = RootCertStore::empty();
-    roots.add_parsable_certificates(certificates);
     let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
-    let config = ClientConfig::builder_with_provider(provider)
+    let builder = ClientConfig::builder_with_provider(provider)
         .with_protocol_versions(&[&TLS13])
-        .expect("the provider should support TLS 1.3")
-        .with_root_certificates(roots)
-        .with_no_client_auth();
-    Ok(Arc::new(config))
+        .expect("the provider should support TLS 1.3");
+    let builder = if let Some(file) = env::var_os(CA_VAR) {
+        let verifier = ServerVerifier::load(file.as_ref()).map_err(|error| {
+            ClientErrorKind::InvalidRequest(ErrorReport {
+                help: error.remedy(),
+                ..format!("{CA_VAR}: {}", one_line(&error)).into()
+            })
+        })?;
+        builder
+            .dangerous()
+            .with_custom_certificate_verifier(Arc::new(verifier))
+    } else {
+        let certificates = read_system_roots().map_err(|error| {
+            ClientErrorKind::InvalidRequest(ErrorReport::new(one_line(&error), choose_ca_help()))
+        })?;
+        let mut roots = RootCertStore::empty();
+        roots.add_parsable_certificates(certificates);
+        builder.with_root_certificates(roots)
+    };
+    Ok(Arc::new(builder.with_no_client_auth()))
 }

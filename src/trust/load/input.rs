@@ -182,38 +182,14 @@ impl LoadedPem {
     }
 }
 
-/// Reads the certificates from a PEM file in order, skipping any that are disabled by their trust
-/// settings.
-///
-/// # Errors
-///
-/// Returns a [`CertLoadError`] naming the file if it is unreadable, invalid or contains no
-/// certificates.
-pub fn read_certificates(file: &Path) -> Result<Vec<CertificateDer<'static>>, CertLoadError> {
-    let input = LoadedPem::read(CertSource::Certificates, file)?;
-    ders_of(&input)
-}
-
-/// Like [`read_certificates`], but takes the file's contents.
+/// Parses the certificates in a PEM file's contents, in order.
 ///
 /// # Errors
 ///
 /// Returns a [`CertLoadError`] if there are no certificates or any of them is invalid.
 pub fn certificates_from_pem(pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, CertLoadError> {
-    ders_of(&LoadedPem::from_bytes(CertSource::Certificates, pem))
-}
-
-fn ders_of(input: &LoadedPem) -> Result<Vec<CertificateDer<'static>>, CertLoadError> {
-    let certificates = input.certificates()?;
-    let enabled: Vec<_> = (certificates.iter())
-        .filter(|certificate| certificate.trust_settings().allows_nodes())
-        .map(|certificate| certificate.der().clone())
-        .collect();
-    if enabled.is_empty() {
-        let found = "every certificate is disabled by its OpenSSL trust settings".to_owned();
-        return Err(input.error(CertLoadErrorKind::NoCertificate { found }));
-    }
-    Ok(enabled)
+    let certificates = LoadedPem::from_bytes(CertSource::Certificates, pem).certificates()?;
+    Ok(certificates.iter().map(|it| it.der().clone()).collect())
 }
 
 /// Replaces JSON-style `\n` escapes with real newlines.

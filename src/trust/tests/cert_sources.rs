@@ -298,7 +298,9 @@ fn certificate_in_another_encoding_is_never_skipped() {
 #[test]
 fn commented_out_certificate_is_error() {
     let (chain, _) = own();
-    for marker in ["#", "  # ", "// ", ";", "<!-- "] {
+    for marker in [
+        "#", "  # ", "// ", ";", "<!-- ", "rem ", ":: ", "> ", "OLD ",
+    ] {
         for disabled in [
             format!("{marker}{chain}"),
             format!("{marker}{}", chain.replace('\n', " ")),

@@ -3,6 +3,7 @@
 use std::fs;
 use std::time::Duration;
 
+use rustls::client::danger::ServerCertVerifier;
 use rustls::pki_types::UnixTime;
 use rustls::server::danger::ClientCertVerifier;
 
@@ -105,6 +106,27 @@ fn revoked_root_withdraws_listed_certificates_below_it() {
         let node = pki.node(&listed).with_revocations(revoke(&[root]));
         assert_refused(&node, &[leaf, sub, int], "revoked");
     }
+}
+
+#[test]
+fn revoked_root_needs_no_ca_flag_to_withdraw() {
+    const KEY_CERT_SIGN: u8 = 0x04;
+    let pki = Hierarchy::new();
+    let root = CertBuilder::v3("old", "old").with(key_usage(KEY_CERT_SIGN));
+    let root = root.self_signed(&pki.old.root_key);
+    let (listed, sent) = (chain_file(&[&pki.int, &root]), [&pki.leaf, &pki.sub]);
+    assert_eq!(pki.admit(&listed, &[], &sent), [true; 2]);
+    assert_eq!(pki.admit(&listed, &[&root], &sent), [false; 2]);
+}
+
+#[test]
+fn disabled_intermediate_stays_out_when_renewed() {
+    let pki = Hierarchy::new();
+    let renewed = CertBuilder::ca("int", "old").serial(9);
+    let renewed = renewed.sign(&pki.int_key, &pki.old.root_key);
+    let listed = chain_file(&[&pki.old.root]) + &with_settings(&pki.int, &[], ANY);
+    let sent = [&pki.leaf, &pki.sub, &renewed];
+    assert_eq!(pki.admit(&listed, &[], &sent), [false; 2]);
 }
 
 #[test]
@@ -214,5 +236,28 @@ fn disabling_ca_expels_its_members_with_one_warning() {
     let previous = pki.node(&chain_file(&[&pki.old.root]));
     let node = node.with_previous(&previous, [Fingerprint::of(&pki.old.own)]);
     assert_refused(&node, &[&pki.old.own], "disabled");
-    assert_eq!(certificates_from_pem(chain.as_bytes()).unwrap().len(), 2);
+}
+
+#[test]
+fn management_client_refuses_server_below_disabled_ca() {
+    let pki = Hierarchy::new();
+    let (root, int) = (&pki.old.root, &pki.int);
+    let server = CertBuilder::v3("server", "int").with(dns_name("localhost"));
+    let server = server.sign(&TestKey::new(), &pki.int_key);
+    let accepts = |listed: String| {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        fs::write(&file, chain_file(&[&pki.new.root]) + &listed).unwrap();
+        let verifier = ServerVerifier::load(file.path()).unwrap();
+        let now = UnixTime::since_unix_epoch(Duration::from_secs(NOW.as_secs()));
+        let (sent, name) = ([int.clone()], "localhost".try_into().unwrap());
+        verifier
+            .verify_server_cert(&server, &sent, &name, &[], now)
+            .is_ok()
+    };
+    assert!(accepts(chain_file(&[root])));
+    for (disabled, plain) in [(root, root), (root, int), (int, root)] {
+        assert!(!accepts(
+            chain_file(&[plain]) + &with_settings(disabled, &[], SERVER_AUTH)
+        ));
+    }
 }

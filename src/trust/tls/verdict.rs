@@ -65,7 +65,7 @@ impl CertRefusal {
                 CertificateError::InvalidPurpose
             }
             VerifyError::NotYetValid { .. } => CertificateError::NotValidYet,
-            VerifyError::Revoked { .. } => CertificateError::Revoked,
+            VerifyError::Disabled { .. } | VerifyError::Revoked { .. } => CertificateError::Revoked,
             VerifyError::UnknownIssuer { .. } => CertificateError::UnknownIssuer,
             _ => CertificateError::ApplicationVerificationFailure,
         }

@@ -13,14 +13,14 @@ use super::truststore::{check_anchor_ca, is_self_signed};
 use crate::x509::certificate::ParsedCertificate;
 use crate::x509::distinguished_name::DistinguishedName;
 use crate::x509::fingerprint::Fingerprint;
-use crate::x509::signature::{SignatureError, verify_issued};
+use crate::x509::signature::{SignatureError, unusable_key, verify_issued};
 
 /// The keys and certificates that the operator has withdrawn directly.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Withdrawn {
     revocations: RevocationList,
-    /// The [`signed_hash`] of each disabled certificate.
-    disabled: BTreeSet<Fingerprint>,
+    /// The [`grant`] of each disabled certificate.
+    disabled: BTreeSet<(Fingerprint, DistinguishedName)>,
 }
 
 impl Withdrawn {
@@ -30,7 +30,7 @@ impl Withdrawn {
     ) -> Self {
         Self {
             revocations,
-            disabled: disabled.map(signed_hash).collect(),
+            disabled: disabled.map(grant).collect(),
         }
     }
 
@@ -41,7 +41,7 @@ impl Withdrawn {
     /// Fails if the certificate itself is revoked or disabled, regardless of its issuer.
     pub(crate) fn check(&self, certificate: &ParsedCertificate) -> Result<(), VerifyError> {
         self.revocations.check(certificate)?;
-        if !self.disabled.is_empty() && self.disabled.contains(&signed_hash(certificate)) {
+        if !self.disabled.is_empty() && self.disabled.contains(&grant(certificate)) {
             let subject = certificate.subject().to_string();
             return Err(VerifyError::Disabled { subject });
         }
@@ -49,9 +49,10 @@ impl Withdrawn {
     }
 }
 
-/// Identifies a certificate without its signature, which anyone can alter.
-fn signed_hash(certificate: &ParsedCertificate) -> Fingerprint {
-    Fingerprint::of(&certificate.signed().message)
+/// Identifies a certificate by its key and issuer, which a renewal keeps but cross-signing doesn't.
+fn grant(certificate: &ParsedCertificate) -> (Fingerprint, DistinguishedName) {
+    let key = Fingerprint::of(certificate.spki());
+    (key, certificate.issuer().clone())
 }
 
 /// Returns a verdict for each of `listed`. A certificate below a withdrawn CA gets that CA's error.
@@ -80,7 +81,7 @@ pub(crate) fn verdicts(
         let Some(named) = by_issuer.get_mut(listed[ca].subject()) else {
             continue;
         };
-        if children.contains_key(&ca_id(ca)) || !is_ca(ca) {
+        if children.contains_key(&ca_id(ca)) {
             continue;
         }
         let signed: Vec<_> = named
@@ -114,7 +115,7 @@ pub(crate) fn verdicts(
 fn may_have_signed(ca: &ParsedCertificate, child: &ParsedCertificate) -> bool {
     match verify_issued(child, ca) {
         Ok(()) => true,
-        Err(SignatureError::Weak(_)) => !child.is_self_issued(),
-        Err(SignatureError::Bad) => false,
+        Err(SignatureError::Bad) if unusable_key(ca.spki()).is_none() => false,
+        Err(_) => !child.is_self_issued(),
     }
 }

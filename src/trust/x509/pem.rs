@@ -67,17 +67,17 @@ impl PemBlock<'_> {
         self.label == TRUSTED
     }
 
-    /// Fails if the `BEGIN` marker is on a line that starts a comment.
+    /// Fails if the `BEGIN` marker follows anything on its line but a quote or a field name, as in
+    /// JSON or a `.env` file. OpenSSL ignores such a block, so people use any prefix to disable one.
     pub(crate) fn check_not_commented_out(&self) -> Result<(), PemError> {
         let mut lines = self.preamble.rsplit(|byte| matches!(byte, b'\n' | b'\r'));
         let line = String::from_utf8_lossy(lines.next().unwrap_or_default());
         let line = line.trim_start_matches(|it: char| it.is_whitespace() || it == '\u{feff}');
-        if COMMENT_MARKERS
-            .iter()
-            .any(|marker| line.starts_with(marker))
-        {
-            let fault = "the certificate is commented out; delete it, or remove the comment marker \
-                to trust it";
+        let is_value = line.contains(['=', ':', '"', '\''])
+            && line.starts_with(|it: char| it.is_alphanumeric() || "\"'{[".contains(it));
+        if !line.is_empty() && !is_value {
+            let fault = "the certificate is commented out; delete it, or remove the text before \
+                BEGIN to trust it";
             return Err(PemError::new(self.before, fault));
         }
         Ok(())
@@ -279,7 +279,6 @@ pub(crate) fn encode_base64(bytes: &[u8]) -> Zeroizing<String> {
 
 const NO_END: &str = "PEM block has no END line, so the file is probably truncated; copy it from \
     its source again";
-const COMMENT_MARKERS: [&str; 9] = ["#", ";", "//", "/*", "<!--", "--", "%", "!", "REM "];
 /// A marker's dashes in UTF-16 when decoded as UTF-8, and the reverse.
 const MISDECODED_DASHES: [&str; 2] = ["-\0-\0-\0-\0-", "\u{2d2d}\u{2d2d}"];
 const TRUSTED: &str = "TRUSTED CERTIFICATE";

@@ -5,7 +5,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use phalanx_test_support::{isolated_command, repository, require};
-use phalanx_trust::{CertificateInfo, read_certificates};
+use phalanx_trust::{CertificateInfo, certificates_from_pem};
 use serde_json::Value;
 
 use super::http_api::certificate;
@@ -165,7 +165,7 @@ fn revoked_scraper_loses_its_open_connection() {
         });
     };
     wait_for_status("200");
-    let certificates = read_certificates(chain).unwrap();
+    let certificates = certificates_from_pem(&fs::read(chain).unwrap()).unwrap();
     let key = CertificateInfo::of(&certificates[0]).unwrap().key_sha256;
     fs::write(directory.join("revoked"), key.to_string()).unwrap();
     wait_for_status("000");
@@ -203,7 +203,7 @@ fn revoked_client_loses_its_event_stream() {
         let is_open = client.stdout().starts_with(b"event: snapshot");
         is_open.then_some(()).ok_or_else(|| client.stderr())
     });
-    let certificates = read_certificates(chain).unwrap();
+    let certificates = certificates_from_pem(&fs::read(chain).unwrap()).unwrap();
     let key = CertificateInfo::of(&certificates[0]).unwrap().key_sha256;
     fs::write(directory.join("revoked"), key.to_string()).unwrap();
     // curl only succeeds if the stream is closed in an orderly way.

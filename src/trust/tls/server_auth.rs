@@ -1,0 +1,97 @@
+//! Server certificate authentication for clients outside the cluster protocol, such as the commands
+//! that use the management port.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use rustls::client::WebPkiServerVerifier;
+use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
+use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
+use rustls::{CertificateError, DigitallySignedStruct, RootCertStore, SignatureScheme};
+
+use crate::load::error::{CertLoadError, CertLoadErrorKind, CertSource};
+use crate::load::input::LoadedPem;
+use crate::verify::revocation::RevocationList;
+use crate::verify::withdrawal::{self, Withdrawn};
+use crate::x509::certificate::ParsedCertificate;
+use crate::x509::peer_role::PeerRole;
+use crate::x509::signature::provider;
+
+/// Verifies server certificates by the standard rustls rules, without relying on any certificate
+/// that is disabled by its trust settings.
+#[derive(Debug)]
+pub struct ServerVerifier {
+    inner: Arc<WebPkiServerVerifier>,
+    withdrawn: Withdrawn,
+}
+
+impl ServerVerifier {
+    /// Trusts the CAs in the PEM file `file`.
+    ///
+    /// # Errors
+    ///
+    /// Returns a [`CertLoadError`] if the file doesn't contain a usable CA.
+    pub fn load(file: &Path) -> Result<Self, CertLoadError> {
+        let input = LoadedPem::read(CertSource::Certificates, file)?;
+        let cas = input.certificates()?;
+        let is_disabled = |ca: &&ParsedCertificate| !ca.trust_settings().allows(PeerRole::Server);
+        let withdrawn = Withdrawn::new(RevocationList::default(), cas.iter().filter(is_disabled));
+        let verdicts = withdrawal::verdicts(&Vec::from_iter(&cas), &withdrawn);
+        let remaining = cas.iter().zip(verdicts).filter(|(_, it)| it.is_ok());
+        let mut roots = RootCertStore::empty();
+        roots.add_parsable_certificates(remaining.map(|(ca, _)| ca.der().clone()));
+        let builder = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider());
+        let inner = builder.build().map_err(|_| {
+            let found = "every certificate is unusable, or disabled by OpenSSL trust settings";
+            input.error(CertLoadErrorKind::NoCertificate {
+                found: found.to_owned(),
+            })
+        })?;
+        Ok(Self { inner, withdrawn })
+    }
+
+    fn is_withdrawn(&self, der: &CertificateDer<'_>) -> bool {
+        ParsedCertificate::from_der(der).is_ok_and(|it| self.withdrawn.check(&it).is_err())
+    }
+}
+
+impl ServerCertVerifier for ServerVerifier {
+    fn verify_server_cert(
+        &self,
+        end_entity: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        name: &ServerName<'_>,
+        ocsp: &[u8],
+        now: UnixTime,
+    ) -> Result<ServerCertVerified, rustls::Error> {
+        if self.is_withdrawn(end_entity) {
+            return Err(CertificateError::UnknownIssuer.into());
+        }
+        let usable = intermediates.iter().filter(|it| !self.is_withdrawn(it));
+        let usable: Vec<_> = usable.cloned().collect();
+        self.inner
+            .verify_server_cert(end_entity, &usable, name, ocsp, now)
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        cert: &CertificateDer<'_>,
+        dss: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, rustls::Error> {
+        self.inner.verify_tls12_signature(message, cert, dss)
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        cert: &CertificateDer<'_>,
+        dss: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, rustls::Error> {
+        self.inner.verify_tls13_signature(message, cert, dss)
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        self.inner.supported_verify_schemes()
+    }
+}
