@@ -31,7 +31,8 @@ use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, Uri};
 use phalanx_config::AdminConfig;
 use phalanx_protocol::crypto::Token;
 use phalanx_trust::ClientHandshakeFailure;
-use tokio::sync::watch;
+use tokio::sync::{Mutex, watch};
+use tokio::task::yield_now;
 
 use crate::client_user::{AcceptedSocket, ClientUser};
 
@@ -47,6 +48,8 @@ pub(super) struct Authorizer {
     policy: AccessPolicy,
     hosts: BTreeSet<String>,
     scheme: &'static str,
+    /// Held by the request whose turn it is to have its user looked up.
+    lookup_turn: Mutex<()>,
 }
 
 /// Which requests are allowed without a token or certificate. The default allows none.
@@ -122,6 +125,7 @@ impl Authorizer {
             policy,
             hosts: hosts.map(|host| host.to_ascii_lowercase()).collect(),
             scheme: if is_tls { "https" } else { "http" },
+            lookup_turn: Mutex::new(()),
         }
     }
 
@@ -142,6 +146,17 @@ impl Authorizer {
         let _ = token
             .wait_for(|it| it.as_ref().is_some_and(is_rejected))
             .await;
+    }
+
+    /// Waits until it's the request's turn, if authorising it may take a user lookup.
+    ///
+    /// A lookup blocks for as long as it takes to read the system's socket tables. Letting other
+    /// tasks run in between keeps a flood of refused requests from stalling the health checks.
+    pub(super) async fn wait_for_turn(&self, method: &Method) {
+        if !method.is_safe() && !self.has_token() {
+            let _turn = self.lookup_turn.lock().await;
+            yield_now().await;
+        }
     }
 
     pub(super) fn authorize(
@@ -487,6 +502,21 @@ mod tests {
         for method in [Method::DELETE, Method::PATCH, Method::POST, Method::PUT] {
             assert_eq!(decide(method), Err(DenyReason::UnknownUser));
         }
+    }
+
+    #[tokio::test]
+    async fn user_lookups_let_other_tasks_run() {
+        let policy = AccessPolicy::new(&AdminConfig::default(), None, None);
+        let authorizer = std::sync::Arc::new(Authorizer::new(None, policy, [], false));
+        let mut requests = tokio::task::JoinSet::new();
+        for method in [vec![Method::POST; 20], vec![Method::GET]].concat() {
+            let authorizer = std::sync::Arc::clone(&authorizer);
+            requests.spawn(async move {
+                authorizer.wait_for_turn(&method).await;
+                method
+            });
+        }
+        assert_eq!(requests.join_all().await[0], Method::GET);
     }
 
     #[tokio::test]
