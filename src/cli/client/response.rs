@@ -33,7 +33,9 @@ pub(super) async fn expect_empty(mut response: Response<Incoming>) -> Result<(),
 }
 
 pub(super) fn expect_event_stream(response: &Response<Incoming>) -> Result<(), ClientErrorKind> {
-    has_header(response, CONTENT_TYPE, "text/event-stream")
+    let content_type = response.headers().get(CONTENT_TYPE);
+    content_type
+        .is_some_and(|it| it.as_bytes().starts_with(b"text/event-stream"))
         .then_some(())
         .ok_or_else(|| not_a_node(response))
 }
@@ -126,10 +128,11 @@ fn expect_node_headers(response: &Response<Incoming>) -> Result<(), ClientErrorK
     is_node.then_some(()).ok_or_else(|| not_a_node(response))
 }
 
-/// Allows other values too, since a proxy may add its own.
+/// Allows the header to be repeated, since a proxy may add its own. The value must match exactly,
+/// because web frameworks send `no-store` too, along with other directives.
 fn has_header(response: &Response<Incoming>, name: HeaderName, value: &str) -> bool {
     let mut found = response.headers().get_all(name).iter();
-    found.any(|found| found.to_str().is_ok_and(|found| found.contains(value)))
+    found.any(|found| found == value)
 }
 
 fn not_a_node(response: &Response<Incoming>) -> ClientErrorKind {

@@ -26,10 +26,18 @@ const COMMANDS: [&str; 14] = [
 
 #[test]
 fn commands_fail_against_catch_all_server() {
+    const SPRING_SECURITY_HEADERS: &str = "x-content-type-options: nosniff\r\n\
+        cache-control: no-cache, no-store, max-age=0, must-revalidate\r\n";
     let directory = tempfile::tempdir().unwrap();
     certificate(directory.path(), "node");
-    for (status, body) in [(200, "<html></html>"), (200, ""), (202, ""), (200, "[]")] {
-        let admin = serve_with_headers(move |_| (status, "", body.to_owned()));
+    for (status, headers, body) in [
+        (200, "", "<html></html>"),
+        (200, "", ""),
+        (202, "", ""),
+        (200, "", "[]"),
+        (200, SPRING_SECURITY_HEADERS, ""),
+    ] {
+        let admin = serve_with_headers(move |_| (status, headers, body.to_owned()));
         for words in COMMANDS {
             let mut command = phalanx(&[("PHALANX_ADMIN", admin.clone())]);
             command.args(words.split(' ')).args(["--format", "json"]);
