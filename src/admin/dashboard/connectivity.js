@@ -4,26 +4,34 @@ const MANY = 16;
 const DOCTOR_TIMEOUT = 35_000;
 const SEEN = { alive: ["sees", "●", ""], suspect: ["hears", "?", " as suspect"], dead: ["holds-dead", "✕", " as dead"], left: ["saw-leave", "–", " as left"] };
 
-// The last test: null, `{ isRunning }`, `{ at, error }` or `{ at, pairs, lives }`.
+// The last test: null, `{ isRunning }`, `{ at, error }` or `{ at, pairs, members, changed }`.
 let pairTest = null;
 
 const isLive = ({ state }) => state === "alive" || state === "suspect";
 const pairKey = (from, to) => JSON.stringify([from, to]);
-// Maps each member to a value that changes when it restarts, dies, leaves or comes back.
-const livesOf = (members) => new Map(members.map((member) => [member.id, isLive(member) && member.generation]));
+// Maps each live member to its generation.
+const livesOf = (members) => new Map(members.filter(isLive).map(({ id, generation }) => [id, generation]));
 
 async function testPairs() {
   const pairs = await getJson("doctor", DOCTOR_TIMEOUT);
   const { members } = await getJson("topology");
-  return { at: nodeClock.at, pairs, lives: livesOf(members) };
+  return { at: nodeClock.at, pairs, members, changed: new Set() };
 }
 
-// Returns the results that still hold, which excludes any member that has come or gone since the test.
-function currentResults({ members }) {
-  const lives = livesOf(members);
-  const isUnchanged = (id) => lives.get(id) === pairTest.lives.get(id);
-  return (pairTest?.pairs ?? []).filter(({ from, to }) => isUnchanged(from) && isUnchanged(to));
+// A member stays marked until the next test, since it may die and come back with the same generation.
+const markChanged = (id) => pairTest?.changed?.add(id);
+
+// Marks the members that have joined, restarted, died or left since the test.
+function markChangedMembers({ members }) {
+  if (!pairTest?.members) return;
+  const [before, after] = [pairTest.members, members].map(livesOf);
+  for (const id of [...before.keys(), ...after.keys()]) {
+    if (before.get(id) !== after.get(id)) markChanged(id);
+  }
 }
+
+// Returns the results that the matrix may still show.
+const currentResults = () => (pairTest?.pairs ?? []).filter(({ from, to }) => !pairTest.changed.has(from) && !pairTest.changed.has(to));
 
 const reason = ({ code, detail }) => (detail ? `${code}: ${detail}` : code);
 
@@ -46,25 +54,29 @@ function pairStates({ suspicions }, results) {
 function drawPairs({ topology }) {
   const members = [...topology.members].sort((a, b) => byName(a.id, b.id));
   const known = members.map(({ id, state, self }) => ({ id, state, self }));
-  const results = currentResults(topology);
+  const results = currentResults();
   byId("matrix").classList.toggle("many", members.length > MANY);
   draw("matrix", [known, topology.suspicions, results], () => matrix(members, pairStates(topology, results)));
   // A disabled button would lose the focus.
   byId("check-pairs").setAttribute("aria-disabled", pairTest?.isRunning ?? false);
-  setText("check-result", describeTest(members, results));
-  drawFailedPairs(results);
+  setText("check-result", describeTest());
+  drawFailedPairs(pairTest?.pairs ?? []);
 }
 
-function describeTest(members, results) {
+function describeTest() {
   if (!pairTest) return "";
   if (pairTest.isRunning) return "Testing …";
   const at = clock(pairTest.at);
   if (pairTest.error) return `The test could not run at ${at} (${pairTest.error}).`;
-  const live = new Set(members.filter(isLive).map(({ id }) => id));
-  if (live.size < 2) return "There are no pairs to test, since this node knows no other live members.";
-  const tested = results.filter(({ tested }) => tested);
+  return describeResults(pairTest, at) + (pairTest.changed.size ? " Members have changed since then." : "");
+}
+
+// Describes the test as it ran, regardless of what has happened since.
+function describeResults({ members, pairs }, at) {
+  const live = livesOf(members);
+  const tested = pairs.filter(({ tested }) => tested);
+  if (!tested.length) return `No pairs were tested at ${at}${live.size < 2 ? ", since this node knew no other live members" : ""}.`;
   const untested = live.size * (live.size - 1) - tested.filter(({ from, to }) => live.has(from) && live.has(to)).length;
-  if (!tested.length) return `None of the current pairs was tested at ${at}.`;
   const caveat = untested ? ` ${plural(untested, "other pair was", "other pairs were")} not tested.` : "";
   return `${countResults(members, tested)} at ${at}.${caveat}`;
 }
@@ -76,7 +88,7 @@ function countResults(members, tested) {
   if (!troubled.size) return `All ${plural(tested.length, "pair")} passed`;
   const rest = tested.filter(({ from, to }) => !troubled.has(from) && !troubled.has(to)).length;
   const among = rest ? `Among the rest, ${rest} of ${plural(rest, "pair")} passed` : "No pair failed";
-  return `${plural(troubled.size, "member is", "members are")} not alive. ${among}`;
+  return `${plural(troubled.size, "member was", "members were")} not alive. ${among}`;
 }
 
 // Lists each failure's reason. A member that didn't run the test gives the same reason for all its pairs.

@@ -66,6 +66,7 @@ async function refresh() {
     certificatesAt = now;
   }
   if (isBack && pairTest?.error) pairTest = null;
+  markChangedMembers(topology);
   Object.assign(view, { topology, refusals, diagnosis });
   lastResponse = nodeClock.at;
 }
@@ -113,6 +114,8 @@ async function streamEvents() {
         last = data.id;
         events = keepNewest([data, ...events]);
         if (data.kind.startsWith("Member")) memberEventAt = performance.now();
+        // Polls can miss a death, especially in a hidden tab.
+        if (data.kind === "MemberDied") markChanged(data.member);
       }
     } catch (error) {
       // While a token is being checked, this may be the answer to the previous one.

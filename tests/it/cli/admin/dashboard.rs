@@ -294,10 +294,7 @@ fn assert_death_is_shown(page: &BrowserPage, brokers: &mut [BrokerProcess]) {
     page.wait_for("#attention", "Member 2 exited without leaving");
     let attention = page.text("#attention");
     assert!(!attention.contains("brokers"), "{attention}");
-    page.wait_for(
-        "#check-result",
-        "1 member is not alive. Among the rest, 2 of 2 pairs",
-    );
+    page.wait_for("#check-result", "Members have changed since");
     page.wait_for("#members tbody tr:first-child time", "for ");
     page.wait_for("#members tbody tr:first-child", "process exited");
     page.wait_for(
@@ -440,7 +437,7 @@ fn browser_dashboard_withdraws_outdated_verdicts() {
     page.run("document.getElementById('check-pairs').click()");
     page.wait_for("#check-result", "All 2 pairs passed");
     let _latecomer = start(2);
-    page.wait_for("#check-result", "4 other pairs were not tested");
+    page.wait_for("#check-result", "Members have changed since");
     page.wait_for("#attention", "No problems detected.");
 
     brokers[0].process.stop();
@@ -612,6 +609,63 @@ fn browser_dashboard_matrix_agrees_with_doctor() {
 
 #[ignore = "slow; run by `.ci/run book`"]
 #[test]
+fn browser_dashboard_keeps_failed_test_after_member_returns() {
+    let Some(page) = BrowserPage::open() else {
+        return;
+    };
+    let fixture = BrokerFixture::new(3);
+    let brokers = fixture.start_cluster(&[const { BrokerSecurity::Plain }; 3]);
+    visit(&page, &fixture);
+    page.wait_for("#verdict", "All 3 members are alive");
+    brokers[2].process.stop();
+    page.run("document.getElementById('check-pairs').click()");
+    page.wait_for("#check-result", "2 of 4 pairs failed");
+    let reasons = page.text("#failed-pairs");
+    page.wait_for("#members tr[data-member='2']", "dead");
+
+    brokers[2].signal("CONT");
+    page.wait_for("#verdict", "All 3 members are alive");
+    page.wait_for("#check-result", "2 of 4 pairs failed");
+    page.wait_for("#check-result", "Members have changed since");
+    assert_eq!(page.text("#failed-pairs"), reasons);
+    assert_eq!(cells(&page, "refuses"), [""; 0]);
+}
+
+#[ignore = "slow; run by `.ci/run book`"]
+#[test]
+fn browser_dashboard_drops_ticks_of_member_that_died_and_returned() {
+    let Some(page) = BrowserPage::open() else {
+        return;
+    };
+    let fixture = BrokerFixture::new(3);
+    let brokers = fixture.start_cluster(&[const { BrokerSecurity::Plain }; 3]);
+    visit(&page, &fixture);
+    page.wait_for("#verdict", "All 3 members are alive");
+    let set_hidden = |is_hidden: bool| {
+        page.run(&format!(
+            "Object.defineProperty(document, 'hidden', {{ value: {is_hidden}, configurable: true }});
+            document.dispatchEvent(new Event('visibilitychange'))"
+        ));
+    };
+    // A hidden tab doesn't poll, so it never sees the member listed as dead.
+    for is_hidden in [false, true] {
+        page.run("document.getElementById('check-pairs').click()");
+        page.wait_for("#check-result", "All 6 pairs passed");
+        set_hidden(is_hidden);
+        brokers[2].process.stop();
+        wait_for_view(&[&brokers[0]], &all_but(0..3, 2, "dead"));
+        brokers[2].signal("CONT");
+        wait_for_view(&brokers.iter().collect::<Vec<_>>(), &alive(0..3));
+        set_hidden(false);
+        page.wait_for("#check-result", "Members have changed since");
+        page.wait_for("#verdict", "All 3 members are alive");
+        let unaffected = ["0 reaches and trusts 1", "1 reaches and trusts 0"];
+        wait_for_cells(&page, "verifies", &unaffected);
+    }
+}
+
+#[ignore = "slow; run by `.ci/run book`"]
+#[test]
 fn browser_dashboard_follows_restart_despite_wrong_clock() {
     let Some(page) = BrowserPage::open() else {
         return;
@@ -632,7 +686,7 @@ fn browser_dashboard_follows_restart_despite_wrong_clock() {
     let time = page.text("#timeline time");
     assert!(!time.contains('-'), "today's events need no date: {time}");
     page.run("document.getElementById('check-pairs').click()");
-    page.wait_for("#check-result", "There are no pairs to test");
+    page.wait_for("#check-result", "this node knew no other live members");
 
     drop(broker);
     page.wait_for("#link", "(connection failed)");
