@@ -1,5 +1,7 @@
 //! Tests that a shrunk scenario fails for the same reason as the original.
 
+use std::time::Duration;
+
 use serde_json::{Value as Json, json};
 
 use super::{FaultSpec, LoadedScenario, RunOutcome, SCHEMA, ScenarioCase, SimRunner, run, shrink};
@@ -51,6 +53,13 @@ const FAILURES: &[(&[&str], &str, &str, &str)] = &[
         &["{at: 5s, isolate: X}"],
         "eventually",
         "within: 1ms, of: 5s, reachability: {who: X, as: cut_off}",
+        "is connected",
+    ),
+    // n1 would win an even split, so it must stay outnumbered.
+    (
+        &["{at: 5s, isolate: n1}"],
+        "eventually",
+        "within: 1ms, of: 5s, reachability: {who: n1, as: cut_off}",
         "is connected",
     ),
     (
@@ -175,8 +184,38 @@ fn shrunk_scenario_keeps_cause_and_message() {
             let needed = loaded.scenario.timeline[..causes.len()].iter();
             let needed: Vec<_> = needed.map(|entry| fault_name(&entry.what)).collect();
             assert!(kept.starts_with(&needed), "{text}\n{written}");
+
+            if expectation.contains("as: cut_off") {
+                assert_passes_with_more_time(&reread, seed);
+            }
         }
     }
+}
+
+/// Checks that a scenario only fails because its 1 ms limit is too short.
+fn assert_passes_with_more_time(loaded: &LoadedScenario, seed: u64) {
+    let mut scenario = loaded.scenario.clone();
+    scenario.duration.0 = Duration::from_secs(60);
+    let text = scenario.to_yaml().replace("within: 1ms", "within: 50s");
+    let relaxed = LoadedScenario::parse(&text, &loaded.file).unwrap();
+    let failure = run_once(&relaxed.case(seed)).failure;
+    assert!(failure.is_none(), "{failure:?}\n{text}");
+}
+
+#[test]
+fn shrunk_scenario_names_its_own_expectation() {
+    let text = "nodes: {count: 2}\nduration: 5s\n\
+                expect: {eventually: [{within: 1s, of: 1s, running: n1}, {within: 1s, of: 1s, stopped: n1}]}";
+    let case = LoadedScenario::parse(text, "a.yaml".as_ref())
+        .unwrap()
+        .case(1);
+    let failure = run_once(&case).failure.unwrap();
+    assert_eq!(failure.rule.to_string(), "expect.eventually[1]");
+    let shrunk = shrink(&case, &failure, &mut |case| Some(run_once(case))).unwrap();
+    assert_eq!(
+        shrunk.loaded.scenario.about,
+        "Minimal version of a that still fails (expect.eventually[0])."
+    );
 }
 
 #[test]

@@ -4,6 +4,8 @@
 //! detected too slowly, or that n3 never crashed. Symptoms tell these apart without mentioning
 //! nodes or times, so they stay comparable while a scenario is being shrunk.
 
+use std::cmp::Ordering;
+
 use phalanx_gossip::member::MemberState;
 use phalanx_protocol::{QuorumStatus, Reachability};
 
@@ -32,8 +34,9 @@ pub(crate) enum Symptom {
     Reachability {
         status: Option<Reachability>,
         node: ProcessTruth,
-        /// Whether most nodes are running and directly reachable.
-        most_respond: bool,
+        /// How the share of running, directly reachable nodes compares with one half. An even split
+        /// is a case of its own, since one side wins it and is never cut off.
+        responding: Ordering,
     },
     /// A node sent too many messages, too many bytes, or both.
     Traffic { messages: bool, bytes: bool },
@@ -102,10 +105,8 @@ impl Symptom {
                 *status == Some(QuorumStatus::Majority) && voters.most_respond
             }
             Self::Reachability {
-                status,
-                most_respond,
-                ..
-            } => *status == Some(Reachability::Connected) && *most_respond,
+                status, responding, ..
+            } => *status == Some(Reachability::Connected) && responding.is_gt(),
             Self::View {
                 seen,
                 is_update,

@@ -57,10 +57,11 @@ pub fn shrink(
     let name = &case.scenario.name;
     let mut start = resolve_randomness(case);
     start.name = format!("{name}-seed-{seed}-shrunk");
+    let rule = keep_failed_expectation(&mut start.expect, rule);
     start.about = format!("Minimal version of {name} that still fails ({rule}).");
     let mut search = ScenarioShrinker {
         seed: *seed,
-        rule: keep_failed_expectation(&mut start.expect, rule),
+        rule,
         symptom: symptom.clone(),
         run,
         runs: 0,
