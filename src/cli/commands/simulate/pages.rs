@@ -1,9 +1,10 @@
 //! Names and writes the HTML reports and their index, for `--report`.
 
-use std::collections::HashMap;
-use std::fs;
-use std::io;
-use std::path::Path;
+use std::collections::{HashMap, HashSet};
+use std::fs::{self, File};
+use std::io::{self, Read};
+use std::iter;
+use std::path::{Path, PathBuf};
 
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 
@@ -11,6 +12,7 @@ use super::printable;
 use super::seed_sweep::{SeedRun, SeedRunResult};
 use crate::term::output::{print_stderr, print_warning};
 use phalanx_common::needs_escaping;
+use phalanx_gossip::wire::hash::short_hash;
 use phalanx_simulation::report::{
     FaultImpact, HtmlReportMeta, IndexedRun, index_page, is_index_page, page,
 };
@@ -19,40 +21,79 @@ use phalanx_simulation::scenario::{RunOutcome, ScenarioCase, SimRunner};
 /// Leaves room for a number, the seed and a suffix in a file name of 255 bytes.
 const STEM_LEN_MAX: usize = 200;
 
+/// A report's [`source_tag`] lies within this many bytes of its start.
+const HEAD_LEN: u64 = 512;
+
 const RESERVED_IN_URLS: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_');
 
 /// Gives each scenario's reports and minimised copies a file name that no other scenario's have.
+///
+/// Stems are stored in lowercase, since many file systems ignore case.
 #[derive(Debug, Default)]
 pub(super) struct PageNames {
-    /// How many scenarios have asked for each stem. Keys are lowercase, since many file systems
-    /// ignore case.
-    counts: HashMap<String, usize>,
+    claimed: HashSet<String>,
+    /// The reports that earlier invocations left behind, by stem.
+    existing: HashMap<String, Vec<PathBuf>>,
 }
 
 impl PageNames {
+    /// Takes account of the reports that are already in `directory`.
+    pub(super) fn in_directory(directory: &Path) -> Self {
+        let mut names = Self::default();
+        for entry in fs::read_dir(directory).into_iter().flatten().flatten() {
+            let name = entry.file_name().to_string_lossy().to_lowercase();
+            if let Some((stem, seed)) = name
+                .strip_suffix(".html")
+                .and_then(|it| it.rsplit_once('-'))
+                && seed.parse::<u64>().is_ok()
+                && entry.path().is_file()
+            {
+                names
+                    .existing
+                    .entry(stem.to_owned())
+                    .or_default()
+                    .push(entry.path());
+            }
+        }
+        names
+    }
+
     /// Returns the scenario's name, followed by `~2`, `~3` and so on if it is already taken.
-    pub(super) fn claim(&mut self, scenario: &str) -> String {
+    ///
+    /// An existing report's name can only be reused by the `file` that it came from.
+    pub(super) fn claim(&mut self, scenario: &str, file: &Path) -> String {
         let mut stem = scenario.replace(needs_escaping, "_");
         while stem.len() > STEM_LEN_MAX {
             stem.pop();
         }
-        let count = self.counts.entry(stem.to_lowercase()).or_default();
-        *count += 1;
-        match *count {
-            1 => stem,
-            // Another scenario might have the numbered name.
-            number => self.claim_numbered(&stem, number),
-        }
-    }
-
-    fn claim_numbered(&mut self, stem: &str, number: usize) -> String {
-        let mut names = (number..).map(|number| format!("{stem}~{number}"));
-        let name = names
-            .find(|name| !self.counts.contains_key(&name.to_lowercase()))
+        let tag = source_tag(file);
+        let is_free = |name: &String| {
+            let key = name.to_lowercase();
+            let mut pages = self.existing.get(&key).into_iter().flatten();
+            !self.claimed.contains(&key) && pages.all(|page| has_tag(page, &tag))
+        };
+        let numbered = (2_usize..).map(|number| format!("{stem}~{number}"));
+        let name = iter::once(stem.clone())
+            .chain(numbered)
+            .find(is_free)
             .expect("only finitely many names are taken");
-        self.counts.insert(name.to_lowercase(), 1);
+        self.claimed.insert(name.to_lowercase());
         name
     }
+}
+
+/// Returns the HTML element that ties a report to its scenario file. Reports get shared, so it
+/// only contains a hash of the path.
+fn source_tag(scenario: &Path) -> String {
+    let path = fs::canonicalize(scenario).unwrap_or_else(|_| scenario.to_owned());
+    let hash = short_hash(path.as_os_str().as_encoded_bytes());
+    format!(r#"<meta name="scenario-file" content="{hash:016x}">"#)
+}
+
+fn has_tag(page: &Path, tag: &str) -> bool {
+    let mut head = Vec::new();
+    let read = File::open(page).and_then(|file| file.take(HEAD_LEN).read_to_end(&mut head));
+    read.is_ok() && String::from_utf8_lossy(&head).contains(tag)
 }
 
 /// Writes a run's report to `file`.
@@ -78,7 +119,9 @@ pub(super) fn write_page(
         impacts,
         ..HtmlReportMeta::default()
     };
-    fs::write(file, page(runner.network().transcript(), &meta))
+    let html = page(runner.network().transcript(), &meta);
+    let head = format!("<head>\n{}", source_tag(&job.loaded.file));
+    fs::write(file, html.replacen("<head>", &head, 1))
 }
 
 /// Announces each report, and finally lists them all in `index.html`.
@@ -149,14 +192,16 @@ mod tests {
     #[test]
     fn page_names_never_collide() {
         let mut names = PageNames::default();
-        let stems = ["a", "a~2", "A", "a", "a~3", "b\n", "b\u{202e}"].map(|it| names.claim(it));
+        let stems = ["a", "a~2", "A", "a", "a~3", "b\n", "b\u{202e}"]
+            .map(|it| names.claim(it, Path::new("a.yaml")));
         assert_eq!(stems, ["a", "a~2", "A~3", "a~4", "a~3~2", "b_", "b_~2"]);
     }
 
     #[test]
     fn long_page_names_are_shortened() {
         let mut names = PageNames::default();
-        let [one, other] = ["1", "2"].map(|end| names.claim(&("€".repeat(80) + end)));
+        let [one, other] =
+            ["1", "2"].map(|end| names.claim(&("€".repeat(80) + end), Path::new("a.yaml")));
         assert_eq!(one, "€".repeat(66));
         assert_eq!(other, one + "~2");
     }

@@ -83,9 +83,13 @@ pub(super) fn plan_jobs(
     args: &SimulateArgs,
 ) -> Vec<SeedRun> {
     let mut jobs = Vec::new();
-    let mut page_names = PageNames::default();
+    let mut page_names = args
+        .report
+        .as_deref()
+        .map(PageNames::in_directory)
+        .unwrap_or_default();
     for loaded in scenarios {
-        let stem: Arc<str> = page_names.claim(&loaded.scenario.name).into();
+        let stem: Arc<str> = page_names.claim(&loaded.scenario.name, &loaded.file).into();
         let last = last_seed(loaded, args);
         jobs.extend((args.seeds.first..=last).map(|seed| {
             SeedRun {

@@ -356,6 +356,26 @@ fn scenarios_of_the_same_name_get_separate_reports() {
 }
 
 #[test]
+fn report_is_only_replaced_by_its_own_scenario_file() {
+    let dir = TempDir::new().unwrap();
+    let has_passed = |name| read_page(&dir, name).contains(r#""failure":null"#);
+    let verdicts = || ["a-1.html", "a~2-1.html"].map(has_passed);
+    simulate(&dir, &[("x/a.yaml", INTERRUPTED)], "1");
+    simulate(&dir, &[("y/a.yaml", PASSING)], "1");
+    assert_eq!(verdicts(), [false, true]);
+
+    // Neither the order nor the spelling of the paths matters.
+    let swapped = [("./y/a.yaml", INTERRUPTED), ("y/../x/a.yaml", PASSING)];
+    simulate(&dir, &swapped, "1");
+    assert_eq!(verdicts(), [true, false]);
+
+    let stderr = simulate(&dir, &[("y/a.yaml", PASSING)], "2");
+    assert!(stderr.contains("a~2-2.html"), "{stderr}");
+    let folder = dir.path().file_name().unwrap().to_str().unwrap();
+    assert!(!read_page(&dir, "a-1.html").contains(folder));
+}
+
+#[test]
 fn index_is_kept_current_but_never_replaces_another_page() {
     let dir = TempDir::new().unwrap();
     let index = dir.path().join("pages/index.html");
