@@ -148,7 +148,8 @@ fn respond(mut stream: &TcpStream) -> Option<String> {
     };
     let _ = write!(
         stream,
-        "HTTP/1.1 {status}\r\ncontent-length: 0\r\nconnection: close\r\n\r\n"
+        "HTTP/1.1 {status}\r\ncontent-length: 0\r\nconnection: close\r\n\
+         cache-control: no-store\r\nx-content-type-options: nosniff\r\n\r\n"
     );
     let token = head.iter().find_map(|line| line.split_once("Bearer "));
     token.map(|(_, token)| token.to_owned())
