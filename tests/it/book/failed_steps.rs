@@ -158,6 +158,15 @@ fn ca_rotation_keeps_files_after_failed_step() {
     }
 }
 
+#[test]
+#[ignore = "slow; run by `.ci/run book`"]
+fn revocation_fails_if_nodes_read_other_token_files() {
+    Walkthrough::new(ROTATION)
+        .shell("export PHALANX_ADMIN_TOKEN_FILE=$PWD/admin-token; mkdir elsewhere; cd elsewhere")
+        .paste_failing("> admin-token", "was rejected")
+        .run();
+}
+
 /// A selection of one page's blocks, interleaved with the test's own commands.
 struct Walkthrough {
     page: MarkdownPage,

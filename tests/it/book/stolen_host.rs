@@ -35,13 +35,15 @@ on_honest members --until 1=alive
 ```
 "#;
 
-/// Checks that the replacement holds the thief's id.
+/// Checks that the replacement holds the thief's id, and doesn't use the stolen host as a contact point.
 const THIEF_IS_OUT: &str = "```sh
 on_honest members --until 1=alive > members
 grep -c 127.0.0.1:26532 members
+grep initialContactPoints rekeyed/node1.yaml
 ```
 ```console
 2
+… [\"127.0.0.1:26502\",\"127.0.0.1:26522\"]
 ```
 ";
 
@@ -88,9 +90,7 @@ fn paste(shell: &'static str, edit: impl Fn(&str) -> String) {
     let setup = format!(
         "```sh
 SIGNALS={}
-openssl rand -hex 32 > token; echo {STOLEN_TOKEN} > admin-token
-export ZEEBE_BROKER_CLUSTER_TOKENFILE=token
-export MANAGEMENT_SERVER_TOKENFILE=admin-token PHALANX_ADMIN_TOKEN_FILE=admin-token
+echo {STOLEN_TOKEN} > admin-token
 ```
 ",
         phalanx_common::shell_quote(signals.path())
