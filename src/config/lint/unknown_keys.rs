@@ -118,7 +118,7 @@ const UNKNOWN_NAMES_MAX: usize = 4_096;
 impl Diagnostics {
     /// Records a name that Phalanx doesn't read, along with any names in Spring's inline JSON.
     pub(crate) fn note_unknown(&mut self, name: &str, value: &str, source: &SettingSource) {
-        self.push_unknown(name, value, source);
+        self.push_unknown(UnknownName::new(name, value, source));
         if normalize(name) != SPRING_JSON || !value.trim_start().starts_with('{') {
             return;
         }
@@ -132,13 +132,26 @@ impl Diagnostics {
             return self.errors.push(error);
         };
         for leaf in leaves {
-            self.push_unknown(&leaf.path, leaf.text, source);
+            self.push_unknown(UnknownName::new(&leaf.path, leaf.text, source));
         }
     }
 
-    fn push_unknown(&mut self, name: &str, value: &str, source: &SettingSource) {
+    /// Records a key in a `metadata` mapping, since it may be a protection that was indented too far.
+    pub(crate) fn note_metadata_key(&mut self, path: &str, value: &str, source: &SettingSource) {
+        // A scenario protects nothing real, and would repeat the slow comparison for every restart.
+        if self.is_scenario {
+            return;
+        }
+        let name = UnknownName::new(path, value, source);
+        self.push_unknown(name.map(|name| UnknownName {
+            is_metadata: true,
+            ..name
+        }));
+    }
+
+    fn push_unknown(&mut self, name: Option<UnknownName>) {
         if self.unknown.len() <= UNKNOWN_NAMES_MAX {
-            self.unknown.extend(UnknownName::new(name, value, source));
+            self.unknown.extend(name);
         }
     }
 
@@ -170,6 +183,8 @@ pub(crate) struct UnknownName {
     has_token: bool,
     /// Whether the value would leave a switch off.
     is_false: bool,
+    /// Whether this is a metadata key, which is only reported if it resembles a protection.
+    is_metadata: bool,
 }
 
 impl UnknownName {
@@ -194,6 +209,7 @@ impl UnknownName {
             source: source.clone(),
             has_token: value.contains('@'),
             is_false: value.trim().is_empty() || parse::boolean(value.trim()) == Some(false),
+            is_metadata: false,
         };
         let is_relevant = source.is_file()
             || unknown.is_in(&PRODUCTS)
@@ -256,7 +272,15 @@ impl UnknownName {
                 hint.unwrap_or_else(|| "Phalanx ignores it".to_owned()),
             )
         };
+        if self.is_metadata && !is_error {
+            return;
+        }
         let text = match &self.source {
+            _ if self.is_metadata => format!(
+                "{} looks like a setting that is indented too far (if it is metadata, use a list \
+                 of key=value)",
+                self.name
+            ),
             SettingSource::Environment { variable } if *variable == self.name => {
                 "unknown variable".to_owned()
             }
@@ -351,7 +375,7 @@ impl UnknownName {
     /// merely mentions TLS.
     fn asks_for_tls(&self, intended: Option<&SettingKey>) -> bool {
         let name = self.normalized.as_str();
-        let words = [&SECTION_WORDS[..], &SWITCH_WORDS].concat();
+        let words = [&SECTION_WORDS[..], &SWITCH_WORDS, &["metadata"]].concat();
         let is_guess = mentions_tls(&self.name) && strip_words(name, &words).is_empty();
         // Camunda's name since version 8.8, however it is indented.
         let is_newer_name = name.contains("transportlayersecurity") && name.ends_with("enabled");

@@ -61,7 +61,13 @@ fn lists_are_read_in_every_unambiguous_form() {
             ": {rack: r1, Tier: web}",
             &["rack=r1", "Tier=web"],
         ),
-        (METADATA, ": {a.b: 1, c: {d: }}", &["a.b=1", "c.d="]),
+        (METADATA, ": {a.b: 1, c: }", &["a.b=1", "c="]),
+        (METADATA, ": {zone: a, host: b}", &["zone=a", "host=b"]),
+        (
+            METADATA,
+            ": [clusterName=a, tls=on]",
+            &["clusterName=a", "tls=on"],
+        ),
         (
             METADATA,
             ": {dsn: 'a=1;b=2', ip: 10.0.0.1}",
@@ -107,6 +113,11 @@ fn keys_below_a_setting_are_not_dropped() {
         (VOTERS, ": {a: true}"),
         (METADATA, ": [{name: rack, value: r1}]"),
         (METADATA, ": {tags: [a, b]}"),
+        (METADATA, ": {clusterName: prod}"),
+        (METADATA, ": {clusterSize: 3}"),
+        (METADATA, ": {membership: {probeInterval: 5s}}"),
+        (METADATA, ": {membership.probeInterval: 5s}"),
+        (METADATA, ": {security: {enabled: true}}"),
         ("zeebe.broker.cluster.metadata.rack", "r1"),
         ("zeebe.broker.network.host", ": {name: a}"),
         // Reading these as metadata would publish the token and admit everyone.
@@ -117,6 +128,25 @@ fn keys_below_a_setting_are_not_dropped() {
         let error = values(key, value).unwrap_err();
         assert!(error.contains("wrong structure"), "{value}: {error}");
     }
+}
+
+#[test]
+fn protection_indented_below_metadata_is_refused() {
+    for entry in [
+        "joinToken: 8d6bff1b2c0e4a7f93",
+        "tls: true",
+        "security.enabled: true",
+        "security.revokedCertificatesPath: /revoked",
+    ] {
+        for switch in ["", TLS_OFF] {
+            let yaml = format!("{switch}\n{METADATA}: {{rack: a, {entry}}}");
+            let error = load_values(Role::Broker, &yaml, &[]).expect_err(&yaml);
+            assert!(error.contains("indented too far"), "{error}");
+            assert!(!error.contains("8d6bff"), "secret leaked: {error}");
+        }
+    }
+    let yaml = format!("{METADATA}: {{rack: a, ip: b, name: c, class: d, example.com/tier: e}}");
+    assert_eq!(load_values(Role::Broker, &yaml, &[]).unwrap().1, "");
 }
 
 #[test]
