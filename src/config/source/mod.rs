@@ -10,7 +10,7 @@ use std::fs::File;
 use std::io::{self, Read};
 use std::path::Path;
 
-use phalanx_common::decode_text;
+use phalanx_common::{check_encoding, decode_text};
 
 const FILE_LEN_MAX: u64 = 16 << 20;
 
@@ -21,7 +21,7 @@ const FILE_LEN_MAX: u64 = 16 << 20;
 ///
 /// # Errors
 ///
-/// Returns an error if the file can't be read or is larger than 16 MiB.
+/// Returns an error if the file can't be read, is larger than 16 MiB or mixes encodings.
 pub fn read_text(file: &Path) -> io::Result<String> {
     let mut bytes = Vec::new();
     let len = File::open(file)?
@@ -31,5 +31,6 @@ pub fn read_text(file: &Path) -> io::Result<String> {
         let text = format!("file is larger than {} MiB", FILE_LEN_MAX >> 20);
         return Err(io::Error::new(io::ErrorKind::FileTooLarge, text));
     }
+    check_encoding(&bytes)?;
     Ok(decode_text(&bytes).text.into_owned())
 }

@@ -212,6 +212,15 @@ fn file_encoding_does_not_change_settings() {
 }
 
 #[test]
+fn setting_appended_to_utf16_comment_is_refused() {
+    let comment = "\u{feff}# note".encode_utf16().flat_map(u16::to_le_bytes);
+    let file = tempfile::NamedTempFile::new().unwrap();
+    fs::write(&file, Vec::from_iter(comment.chain(CLEAN.bytes()))).unwrap();
+    let error = load(Role::Broker, Some(file.path()), std::iter::empty()).unwrap_err();
+    assert!(format!("{error:?}").contains("was appended"), "{error:?}");
+}
+
+#[test]
 fn empty_documents_are_skipped() {
     for (before, after, line) in [
         ("", "---\n", "4"),

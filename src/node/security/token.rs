@@ -9,7 +9,7 @@ use std::path::PathBuf;
 use zeroize::Zeroizing;
 
 use crate::runtime::traits::NodeRuntime;
-use phalanx_common::decode_text;
+use phalanx_common::{check_encoding, decode_text};
 use phalanx_protocol::crypto::{TOKEN_LEN_MAX, Token};
 use phalanx_trust::Secret;
 
@@ -207,6 +207,7 @@ fn read(file: &PathBuf) -> Result<Zeroizing<String>, TokenLoadError> {
         let cause = format!("file is larger than {FILE_LEN_MAX} bytes, including comments");
         return Err(unusable(cause.into()));
     }
+    check_encoding(&bytes).map_err(failed)?;
     // Invalid bytes in a comment are harmless, and no token can contain their replacement.
     let decoded = decode_text(&bytes);
     let text = Zeroizing::new(decoded.text.into_owned());

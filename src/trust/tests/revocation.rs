@@ -339,3 +339,14 @@ fn date_error_on_one_path_hides_no_revocation_on_another() {
         }
     }
 }
+
+#[test]
+fn entry_appended_to_utf16_comment_is_refused() {
+    let comment = "\u{feff}# revoked keys".encode_utf16();
+    let mut bytes: Vec<u8> = comment.flat_map(u16::to_le_bytes).collect();
+    bytes.extend(format!("{}  CN=node-1\n", "0f".repeat(32)).bytes());
+    let file = tempfile::NamedTempFile::new().unwrap();
+    fs::write(&file, bytes).unwrap();
+    let error = RevocationList::load(Some(file.path())).unwrap_err();
+    assert!(format!("{error:?}").contains("was appended"), "{error:?}");
+}

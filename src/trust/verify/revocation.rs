@@ -212,6 +212,9 @@ impl Entries {
     fn parse(input: &LoadedPem) -> Self {
         let text = input.text().replace("\r\n", "\n");
         let mut entries = Self::default();
+        if let Err(cause) = phalanx_common::check_encoding(input.bytes()) {
+            entries.invalid = Some(input.error(CertLoadErrorKind::UnreadableFile(cause)));
+        }
         for (text, line) in text.split(['\n', '\r']).map(trim).zip(1..) {
             // PowerShell's `>>` appends UTF-16, which could hide an entry at the end of a comment.
             if text
