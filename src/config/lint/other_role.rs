@@ -27,7 +27,7 @@ impl Diagnostics {
     ) {
         let value = value.trim();
         let has_token = key.spec.kind == ValueKind::ContactPoint && value.contains('@');
-        let is_protection = key.guards_access() || key.is_tls_switch();
+        let is_protection = key.guards_access() || key.is_tls_setup();
         let has_value = || !["", "[]"].contains(&value) && !key.is_default(value);
         if has_token || (is_protection && has_value()) {
             // Variables are read last, and take precedence.
@@ -43,9 +43,16 @@ impl Diagnostics {
     pub(crate) fn check_other_role(&mut self, role: Role, settings: &ResolvedSettings) {
         let may_have_tls = settings.get(&table::TLS_ENABLED)
             || (self.is_embedded && !settings.setting(&table::TLS_ENABLED).is_explicit());
-        for OtherRoleProtection { key, source } in std::mem::take(&mut self.other_role) {
+        let mut protections = std::mem::take(&mut self.other_role);
+        // Credentials ask for TLS just as the switch does, and one error is enough for them all.
+        let mut is_settled = settings.setting(&table::TLS_ENABLED).is_explicit()
+            || protections.iter().any(|it| it.key.is_tls_switch());
+        protections
+            .retain(|it| !it.key.is_credential() || !std::mem::replace(&mut is_settled, true));
+        for OtherRoleProtection { key, source } in protections {
             let own = match key.spec.kind {
                 ValueKind::ContactPoint => table::TOKEN.key(role),
+                _ if key.is_credential() => table::TLS_ENABLED.key(role),
                 _ => key.spec.key(role),
             };
             // A default in the file may be left over from a template, so it can't decline what a
