@@ -27,6 +27,10 @@ const GUESSED_PREFIXES: [(&str, &str); 6] = [
     ("phalanxnetwork", "zeebenetwork"),
     ("phalanxsecurity", "zeebesecurity"),
 ];
+/// The prefix of the variables that tell commands how to reach a management port.
+const CLIENT_PREFIX: &str = "phalanxadmin";
+/// The book's Compose example exports this variable, so it mustn't stop a node in the same shell.
+const COMPOSE_TOKEN: &str = "PHALANX_TOKEN";
 /// The roots of all the settings that Phalanx reads.
 const OWN_ROOTS: [&str; 3] = ["zeebebroker", "zeebegateway", "management"];
 /// Words that can only refer to one of our protections, wherever they appear.
@@ -214,6 +218,7 @@ impl UnknownName {
         let is_relevant = source.is_file()
             || unknown.is_in(&PRODUCTS)
             || unknown.is_in(&["management"])
+            || (unknown.is_in(&["phalanx"]) && !unknown.is_in(&[CLIENT_PREFIX]))
             || unknown.misspelled.is_some();
         is_relevant.then_some(unknown)
     }
@@ -230,7 +235,7 @@ impl UnknownName {
         let own_switch = settings.setting(&table::TLS_ENABLED);
         let (is_error, remedy) = if self.is_near_token() {
             let fallback = || self.did_you_mean(self.token_key(role));
-            (true, hint.unwrap_or_else(fallback))
+            (self.name != COMPOSE_TOKEN, hint.unwrap_or_else(fallback))
         } else if self.is_in_security_section()
             || intended.is_some_and(|key| self.loses_protection(key))
         {
@@ -272,7 +277,9 @@ impl UnknownName {
                 hint.unwrap_or_else(|| "Phalanx ignores it".to_owned()),
             )
         };
-        if self.is_metadata && !is_error {
+        // Scripts and tests have `PHALANX_…` variables of their own.
+        let is_unrelated = !self.source.is_file() && self.is_in(&["phalanx"]) && intended.is_none();
+        if (self.is_metadata || is_unrelated) && !is_error {
             return;
         }
         let text = match &self.source {
