@@ -85,10 +85,72 @@ fn lists_are_read_in_every_unambiguous_form() {
 }
 
 #[test]
+fn element_that_only_resembles_a_list_is_kept() {
+    let rows: [(_, &[_]); _] = [
+        (
+            VOTERS,
+            &[
+                "10.0.0.1",
+                "1.2.3.4:5",
+                "10-20-30-40",
+                "worker-1",
+                "1_2",
+                "eu/1",
+            ],
+        ),
+        (
+            METADATA,
+            &[
+                "url=http://a/?b=1&c=2",
+                "url=http://a/?b&c=2",
+                "cert=YQ==",
+                "run=a --b=1",
+            ],
+        ),
+        (
+            NAME,
+            &[
+                "Acme Node 1",
+                r"n\d{1,3}",
+                r"\w+,\s\w+",
+                r"[^\n]+",
+                r"CORP\\node",
+                "[a-z] [0-9]",
+            ],
+        ),
+    ];
+    for (key, elements) in rows {
+        for element in elements {
+            assert_eq!(
+                values(key, &format!(": ['{element}']")).unwrap(),
+                [*element]
+            );
+        }
+    }
+}
+
+#[test]
 fn list_never_becomes_one_element() {
     for (key, value) in [
         (VOTERS, "0;1;2"),
         (VOTERS, "0|1|2"),
+        (VOTERS, "0-2"),
+        (VOTERS, "0..2"),
+        (VOTERS, "0:1:2"),
+        (VOTERS, "0/1/2"),
+        (VOTERS, r"0\n1\n2"),
+        (METADATA, "rack=r1;owner=John Doe"),
+        (METADATA, "rack=r1;tier=web;cert=YQ=="),
+        (METADATA, "cert=YQ==;rack=r1"),
+        (METADATA, "rack=r1; tier = web"),
+        (METADATA, "rack=r1&tier=web"),
+        (METADATA, r"rack=r1\ntier=web"),
+        (METADATA, ":\n  - rack=r1\n    - tier=web"),
+        (NAME, ".*a;.*b"),
+        (NAME, r": \w+-a,\w+-b"),
+        (NAME, "[broker0 broker1]"),
+        (NAME, r"broker0\nbroker1"),
+        (URI, r"spiffe://a/x\nspiffe://a/y"),
         (VOTERS, ": ['0;1']"),
         (METADATA, "rack=r1;tier=web"),
         (METADATA, "rack=r1 tier=web"),
@@ -111,6 +173,7 @@ fn keys_below_a_setting_are_not_dropped() {
     for (key, value) in [
         (contacts, ": {host: a, port: 1}"),
         (VOTERS, ": {a: true}"),
+        (VOTERS, ": {0,1,2}"),
         (METADATA, ": [{name: rack, value: r1}]"),
         (METADATA, ": {tags: [a, b]}"),
         (METADATA, ": {clusterName: prod}"),

@@ -1,5 +1,7 @@
 //! Splits lists that are written as one string, and recognises lists written in any other way.
 
+use std::net::IpAddr;
+
 use super::kind::ValueKind;
 use phalanx_trust::{IdentityRuleKind, is_inline_pem_or_der};
 
@@ -49,29 +51,91 @@ pub(crate) fn split(kind: ValueKind, form: ListForm, text: &str) -> impl Iterato
 /// Returns what to do about an element that would be valid, but reads like several.
 pub(crate) fn ambiguity(kind: ValueKind, element: &str) -> Option<&'static str> {
     let is_list = |separators: &[char], is_element: fn(&str) -> bool| {
+        // Shells and `.env` files leave `\n` as it is.
+        let element = element.replace(r"\\", "_").replace(r"\n", ";");
         let parts = element.split(separators).map(str::trim);
         element.contains(separators) && parts.filter(|part| !part.is_empty()).all(is_element)
     };
     match kind {
-        ValueKind::MemberId if element.contains([';', '|']) => Some("separate the ids with commas"),
-        ValueKind::KeyValue if is_list(&[',', ';', '|', ' ', '\t', '\n'], is_pair) => Some(
-            "separate the entries with commas in a variable, or write `key: value` lines in the \
+        ValueKind::MemberId if is_id_list(element) => {
+            Some("write out each id, separated by commas")
+        }
+        ValueKind::KeyValue
+            if is_list(&[',', ';', '|', ' ', '\t', '\n'], is_pair) || has_second_pair(element) =>
+        {
+            Some(
+                "separate the entries with commas in a variable, or write `key: value` lines in the \
              file, where a value may contain anything",
-        ),
+            )
+        }
         ValueKind::IdentityRule(IdentityRuleKind::Uri) if is_list(&[',', ';', '|'], is_uri) => {
             Some("give each URI its own list element, or separate them with commas in a variable")
         }
         ValueKind::IdentityRule(IdentityRuleKind::CommonName) if is_list(&[',', ';'], is_name) => {
             Some("give each rule its own list element, or write [,] or [;] to match the character")
         }
+        ValueKind::IdentityRule(IdentityRuleKind::CommonName) if is_bracketed_list(element) => {
+            Some("remove the brackets, and give each rule its own list element")
+        }
         _ => None,
     }
 }
 
+/// Returns whether a member id reads like a list or range of ids, such as `a;b`, `0-2` or `0/1/2`.
+#[doc(hidden)]
+#[must_use]
+pub fn is_id_list(id: &str) -> bool {
+    // Dots occur in versions and addresses, and an underscore follows a zone.
+    let parts = id.split(|c: char| c.is_ascii_punctuation() && !"._".contains(c));
+    let numbers: Option<Vec<u32>> = parts.map(|part| part.parse().ok()).collect();
+    let is_sequence = numbers.is_some_and(|it| it.len() > 1 && it.is_sorted_by(|a, b| a < b));
+    let is_address = !id.starts_with('0') && id.replace('-', ".").parse::<IpAddr>().is_ok();
+    (is_sequence && !is_address) || [";", "|", "..", r"\n"].iter().any(|it| id.contains(it))
+}
+
+/// Returns whether the value in `key=value` is followed by a separator and another `key=`.
+///
+/// A value with pairs of its own is left alone, as in `tags=a=1,b=2` or a URL's query.
+fn has_second_pair(element: &str) -> bool {
+    const SEPARATORS: [char; 5] = [',', ';', '|', '&', '\n'];
+    let segments: Vec<_> = element.split('=').skip(1).collect();
+    // Base64 padding belongs to the first value.
+    let is_padded = |next: &str| next.is_empty() || next.starts_with(SEPARATORS);
+    for pair in segments.windows(2) {
+        let text = pair[0].trim_end();
+        let before = text.trim_end_matches(is_key_character);
+        let has_key = text[before.len()..].starts_with(char::is_alphanumeric);
+        let value = before.trim_end_matches([' ', '\t']);
+        let is_query = value.contains('?') && value.ends_with('&');
+        // YAML folds a list element that is indented too far into the previous one.
+        let is_separated = value.ends_with(SEPARATORS) || value.ends_with(" -");
+        if has_key && is_separated && !is_query {
+            return true;
+        }
+        if !is_padded(pair[1]) {
+            break;
+        }
+    }
+    false
+}
+
+/// Returns whether a pattern is a list as Go templates print it. `[a b]` would match one character.
+fn is_bracketed_list(pattern: &str) -> bool {
+    let inner = pattern
+        .strip_prefix('[')
+        .and_then(|it| it.strip_suffix(']'));
+    inner.is_some_and(|inner| inner.contains([' ', ',']) && !inner.contains(']'))
+}
+
+fn is_key_character(c: char) -> bool {
+    c.is_alphanumeric() || "-_./".contains(c)
+}
+
 fn is_pair(text: &str) -> bool {
-    let is_key = |c: char| c.is_alphanumeric() || "-_./".contains(c);
     text.split_once('=').is_some_and(|(key, value)| {
-        key.starts_with(char::is_alphanumeric) && key.chars().all(is_key) && !value.contains('=')
+        key.starts_with(char::is_alphanumeric)
+            && key.chars().all(is_key_character)
+            && !value.contains('=')
     })
 }
 
@@ -79,11 +143,14 @@ fn is_uri(text: &str) -> bool {
     IdentityRuleKind::Uri.check(text).is_ok()
 }
 
-/// Returns whether `text` could be a rule for a node's name, unlike the halves of `n{1,3}` or
-/// `Acme Corp, Inc`.
+/// Returns whether `text` could be a rule for a node's name, unlike the halves of `n{1,3}`,
+/// `.*,prod` or `Acme Corp, Inc`.
 fn is_name(text: &str) -> bool {
     let is_balanced = |(open, close)| text.matches(open).count() == text.matches(close).count();
-    text.starts_with(|c: char| c.is_alphanumeric() || "{[(^".contains(c))
+    let mut pairs = text.chars().zip(text.chars().skip(1));
+    let has_literal = pairs.any(|(before, c)| before != '\\' && c.is_alphanumeric());
+    (text.starts_with(|c: char| c.is_alphanumeric() || "{[(^".contains(c))
+        || (text.starts_with(['.', '\\']) && has_literal))
         && !text.contains([' ', '='])
         && !text.ends_with('\\')
         && [('(', ')'), ('[', ']'), ('{', '}')]

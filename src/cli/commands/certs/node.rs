@@ -316,6 +316,12 @@ fn id_setting(id: &MemberId) -> (Role, &'static SettingKey, Value) {
 
 /// Refuses an id that the daemon would read differently, since its certificate wouldn't match.
 fn check_id(id: &MemberId) -> CommandResult {
+    if phalanx_config::is_id_list(id.as_str()) {
+        return Err(CommandError::usage(ErrorReport::new(
+            format!("--id {id} looks like a list, but would be one id"),
+            "write out each id, as in --id 0,1,2",
+        )));
+    }
     let (role, key, _) = id_setting(id);
     let variable = (key.variable.clone(), id.to_string());
     let loaded = phalanx_config::load(role, None, [variable].into_iter()).map_err(|error| {

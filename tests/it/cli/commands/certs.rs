@@ -626,6 +626,15 @@ fn certs_commands_keep_names_and_paths_as_text() {
 }
 
 #[test]
+fn certs_node_refuses_list_as_one_id() {
+    let directory = tempfile::tempdir().unwrap();
+    for id in ["0;1;2", "0..2"] {
+        let args = format!("node --ca ca.pem --id {id} out");
+        assert_fails(directory.path(), &args, &["looks like a list"]);
+    }
+}
+
+#[test]
 fn certs_node_refuses_chain_too_large_for_handshake() {
     let directory = tempfile::tempdir().unwrap();
     assert_succeeds(directory.path(), "ca ca");
