@@ -354,6 +354,10 @@ fn input_beyond_a_limit_is_refused() {
         ),
         (format!("{DNS}: {}", "a,".repeat(1_001)), "1000 elements"),
         (
+            format!("{NAME}: [{}]", ("a".repeat(11_000) + ",").repeat(24)),
+            "256 KiB",
+        ),
+        (
             format!("{NAME}: {}", "a".repeat((128 << 10) + 1)),
             "128 KiB",
         ),

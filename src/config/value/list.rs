@@ -8,6 +8,8 @@ use phalanx_trust::{IdentityRuleKind, is_inline_pem_or_der};
 const ELEMENTS_MAX: usize = 65_536;
 /// Identity rules have a lower limit because they are compiled, and tried on every handshake.
 const RULES_MAX: usize = 1_000;
+/// The maximum total size of a list of identity rules, in bytes.
+pub(crate) const RULES_SIZE_MAX: usize = 256 << 10;
 
 /// How part of a list was written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -144,6 +144,22 @@ fn settings_are_limited_over_all_groups() {
 }
 
 #[test]
+fn patterns_are_limited_over_distinct_restarts() {
+    let rules = "a, ".repeat(100);
+    let scenario = |names: usize| {
+        let restart = |number| {
+            let config = format!("zeebe.broker.cluster.clusterName: c{}", number % names);
+            format!("{{at: 1s, restart: {{nodes: n1, config: {{{config}}}}}}}, ")
+        };
+        let restarts: String = (0..60_usize).map(restart).collect();
+        let config = format!("zeebe.broker.network.security.peerIdentity.commonName: [{rules}]");
+        format!("nodes: {{count: 1, config: {{{config}}}}}\ntimeline: [{restarts}]")
+    };
+    assert_eq!(parse(&scenario(2)).map(drop), Ok(()));
+    assert_refused(&scenario(60), "5000 commonName rules");
+}
+
+#[test]
 fn large_scenarios_within_the_limits_load() {
     let flood = "at: 1s, inject: {to: n1, kind: random, count: 100000}";
     let negations = format!("at: 1s, crash: {}n1", "not:".repeat(100_001));

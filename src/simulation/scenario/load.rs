@@ -10,7 +10,7 @@ use serde::Serialize;
 use super::execution::plan::{FaultSpan, RunPlan, SETTLE_TIME_MAX};
 use super::spec::error::{ScenarioError, invalid};
 use super::spec::expectations::Expectations;
-use super::spec::limits::check_run_length;
+use super::spec::limits::{check_pattern_count, check_run_length};
 use super::spec::read::{TIMELINE_NAME, parse_scenario};
 use super::spec::scenario::{NetworkSpec, NodesSpec, Scenario, ScenarioCost};
 use super::spec::selector::NodeTable;
@@ -18,6 +18,7 @@ use super::spec::timeline::TimelineEntry;
 use super::spec::units::DurationSpec;
 use super::spec::validate;
 use phalanx_config::MembershipSetting;
+use phalanx_config::schema::table;
 use phalanx_config::source::read_text;
 use phalanx_gossip::swim::SwimConfig;
 
@@ -170,10 +171,18 @@ impl LoadedScenario {
                 member.config.len() > inherited_layers || modes.insert((member.role, member.tls))
             })
             .collect();
-        for overrides in scenario.restart_configs().map(Some).chain([None]) {
+        let mut seen = BTreeSet::new();
+        let restarts = scenario
+            .restart_configs()
+            .filter(|config| seen.insert(config.0.value.to_string()));
+        let mut patterns = 0;
+        for overrides in restarts.map(Some).chain([None]) {
             for member in &distinct {
                 let settings = member.settings(overrides, file)?;
-                if let Some(message) = node_table.find_unknown_voter(&settings) {
+                patterns += settings.settings.get(&table::PEER_COMMON_NAME).len();
+                let problem = check_pattern_count(patterns).err();
+                if let Some(message) = problem.or_else(|| node_table.find_unknown_voter(&settings))
+                {
                     let config = overrides.or_else(|| member.config.last());
                     let line = config.map_or(1, |config| config.0.referenced.line());
                     return Err(invalid(file, (line, message)));

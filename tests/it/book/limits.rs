@@ -18,7 +18,7 @@ const LIMITS: &[(&str, &str, &str)] = &[
     ("YAML with settings, after expanding aliases", "config/source/yaml.rs", "{SIZE_MAX bytes}, counting {NODE_SIZE bytes} extra per value, and {DEPTH_MAX} levels"),
     ("a key's full name", "config/source/flatten.rs", "{NAME_LEN_MAX bytes}"),
     ("a value, except for PEM and secrets", "config/setting_text.rs", "{VALUE_LEN_MAX bytes}"),
-    ("a list", "config/value/list.rs", "{ELEMENTS_MAX} elements, or {RULES_MAX} for `peerIdentity`"),
+    ("a list", "config/value/list.rs", "{ELEMENTS_MAX} elements, or {RULES_MAX} and {RULES_SIZE_MAX bytes} for `peerIdentity`"),
     ("unknown keys and variables", "config/lint/unknown_keys.rs", "{UNKNOWN_NAMES_MAX}"),
     ("**Cluster**", "", ""),
     ("live members", "gossip/swim/state/index.rs", "{MEMBERS_MAX}"),
@@ -58,7 +58,7 @@ const LIMITS: &[(&str, &str, &str)] = &[
     ("time", SCENARIO, "{RUN_YEARS_MAX} years for the run, and {DURATION_YEARS_MAX} for any other duration"),
     ("timeline, with every repetition and each node's turn", SCENARIO, "{FAULTS_MAX} faults and {TIMELINE_SIZE_MAX bytes}"),
     ("nodes × (network faults + node sets, except single nodes)", SCENARIO, "{NODE_SELECTIONS_MAX}"),
-    ("groups with a `config` × restarts with a `config`", SCENARIO, "{SETTINGS_VARIANTS_MAX}, and {SETTINGS_SIZE_MAX bytes} of settings"),
+    ("groups with a `config` × restarts with a `config`", SCENARIO, "{SETTINGS_VARIANTS_MAX}, with {SETTINGS_SIZE_MAX bytes} of settings and {PATTERNS_MAX} `commonName` rules"),
     ("an `inject` entry", SCENARIO, "{DATAGRAMS_MAX} datagrams per node"),
     ("CA name", SCENARIO, "{AUTHORITY_LEN_MAX bytes}"),
 ];

@@ -29,6 +29,8 @@ const NODE_SELECTIONS_MAX: u128 = 5_000_000;
 const TIMELINE_SIZE_MAX: u128 = 256 << 20;
 const SETTINGS_VARIANTS_MAX: u128 = 2_000;
 const SETTINGS_SIZE_MAX: u128 = 16 << 20;
+/// Even a short pattern can be slow to compile, so the settings' size is no bound on the work.
+const PATTERNS_MAX: usize = 5_000;
 
 /// Checks a run's length, whether the file sets it or not.
 pub(crate) fn check_run_length(length: Duration) -> Result<(), String> {
@@ -36,6 +38,17 @@ pub(crate) fn check_run_length(length: Duration) -> Result<(), String> {
         return Err(format!(
             "the run would last {}, but the limit is {RUN_YEARS_MAX} years; set a shorter `duration`",
             HumanDuration(length)
+        ));
+    }
+    Ok(())
+}
+
+/// Checks how many common name patterns have been compiled for groups and restarts.
+pub(crate) fn check_pattern_count(count: usize) -> Result<(), String> {
+    if count > PATTERNS_MAX {
+        return Err(format!(
+            "the settings add up to more than {PATTERNS_MAX} commonName rules over all groups and \
+             restarts; use fewer rules"
         ));
     }
     Ok(())
