@@ -1,4 +1,4 @@
-//! Finds and loads scenario files. A directory expands to all the `.yaml` files below it, sorted by
+//! Finds and loads scenario files. A directory expands to all the YAML files below it, sorted by
 //! name.
 
 use std::collections::HashSet;
@@ -21,7 +21,9 @@ pub(super) fn load(
     let mut problems = Vec::new();
     for path in paths {
         match files_below(path, &mut HashSet::new()) {
-            Ok(files) if files.is_empty() => problems.push(no_scenarios_message(path)),
+            Ok(files) if files.is_empty() => {
+                problems.push(format!("no .yaml files in {}", printable(path)))
+            }
             Ok(files) => {
                 for file in files {
                     match LoadedScenario::load_with(&file, settings) {
@@ -40,20 +42,6 @@ pub(super) fn load(
     }
 }
 
-/// Reports that a directory contains no scenarios, with a hint if it has `.yml` files.
-fn no_scenarios_message(path: &Path) -> String {
-    let path_shown = printable(path);
-    let mut files = visible_entries(path).into_iter().flatten();
-    match files.find(|file| has_extension(file, "yml")) {
-        Some(file) => format!(
-            "no .yaml files in {path_shown}; rename {} to {}",
-            printable(&file),
-            printable(&file.with_extension("yaml"))
-        ),
-        None => format!("no .yaml files in {path_shown}"),
-    }
-}
-
 /// Skips the directories in `visited`, since links can lead back to them.
 fn files_below(path: &Path, visited: &mut HashSet<PathBuf>) -> Result<Vec<PathBuf>, String> {
     let unreadable = |error| format!("cannot read {}: {error}", printable(path));
@@ -65,7 +53,7 @@ fn files_below(path: &Path, visited: &mut HashSet<PathBuf>) -> Result<Vec<PathBu
         return Ok(files);
     }
     for entry in visible_entries(path).map_err(unreadable)? {
-        let is_scenario = has_extension(&entry, "yaml");
+        let is_scenario = is_yaml(&entry);
         // Opening a named pipe would wait for a writer.
         if is_scenario
             && entry
@@ -94,7 +82,7 @@ fn visible_entries(directory: &Path) -> io::Result<Vec<PathBuf>> {
     Ok(entries)
 }
 
-fn has_extension(file: &Path, wanted: &str) -> bool {
+fn is_yaml(file: &Path) -> bool {
     file.extension()
-        .is_some_and(|extension| extension == wanted)
+        .is_some_and(|it| it.eq_ignore_ascii_case("yaml") || it.eq_ignore_ascii_case("yml"))
 }

@@ -489,14 +489,11 @@ fn invalid_scenario_error_has_file_and_line() {
             run.stderr
         );
     }
-    fs::rename(
-        dir.path().join("planted.yaml"),
-        dir.path().join("planted.yml"),
-    )
-    .unwrap();
-    let renamed = simulate(dir.path(), &["."]);
-    let expected = "error: no .yaml files in .; rename ./planted.yml to ./planted.yaml\n";
-    assert_eq!((renamed.code, renamed.stderr.as_str()), (2, expected));
+    for name in ["b.yml", "c.YAML"] {
+        fs::copy(dir.path().join("planted.yaml"), dir.path().join(name)).unwrap();
+        let errors = simulate(dir.path(), &["."]).stderr;
+        assert!(errors.contains(&format!("{name}:9:")), "{errors}");
+    }
     let missing = simulate(dir.path(), &["nowhere.yaml"]);
     assert_eq!(missing.code, 2);
     assert!(
