@@ -28,10 +28,13 @@ pub fn document(text: &str) -> Result<Cow<'_, str>, YamlSyntaxError> {
     let (mut start, mut end) = (0, None);
     let mut has_content = false;
     let mut next = 0;
+    let mut block = BlockScalar::Outside;
     for line in text.split_inclusive(LINE_BREAKS) {
         let offset = next;
         next += line.len();
-        if let Some((column, space)) = misplaced_space(line) {
+        block = block.advance(line);
+        let is_text = matches!(block, BlockScalar::Text { .. });
+        if !is_text && let Some((column, space)) = misplaced_space(line) {
             let message = format!(
                 "found a no-break or other special space (U+{:04X}), as pasted from a web page; \
                  replace them all with ordinary spaces",
@@ -64,6 +67,36 @@ pub fn document(text: &str) -> Result<Cow<'_, str>, YamlSyntaxError> {
 }
 
 const LINE_BREAKS: [char; 2] = ['\n', '\r'];
+
+/// A line's place in a `|` or `>` block, whose text may contain any kind of space.
+#[derive(Clone, Copy)]
+enum BlockScalar {
+    Header { indentation: usize },
+    Outside,
+    Text { indentation: usize },
+}
+
+impl BlockScalar {
+    /// Returns the state for the next `line`.
+    fn advance(self, line: &str) -> Self {
+        let indentation = line.len() - line.trim_start_matches(' ').len();
+        let (code, _) = line.split_once('#').unwrap_or((line, ""));
+        let last_word = code
+            .split_ascii_whitespace()
+            .next_back()
+            .unwrap_or_default();
+        let indicator = last_word.trim_end_matches(|c| matches!(c, '+' | '-' | '1'..='9'));
+        match self {
+            _ if line.trim_ascii().is_empty() => self,
+            Self::Header { indentation: outer } if indentation > outer => {
+                Self::Text { indentation }
+            }
+            Self::Text { indentation: first } if indentation >= first => self,
+            _ if matches!(indicator, "|" | ">") => Self::Header { indentation },
+            _ => Self::Outside,
+        }
+    }
+}
 
 /// Returns the rest of a line that starts or ends a document.
 fn strip_marker(line: &str) -> Option<&str> {

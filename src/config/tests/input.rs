@@ -300,6 +300,14 @@ fn empty_documents_are_skipped() {
 }
 
 #[test]
+fn block_scalar_may_contain_special_spaces() {
+    let block = "note: |- # text\n  \u{3000}a\n\n  x:\u{a0}y\n";
+    yaml::parse(block).unwrap();
+    let error = yaml::parse(&format!("{block}x:\u{a0}y")).unwrap_err();
+    assert!(error.message.contains("no-break"), "{error:?}");
+}
+
+#[test]
 fn file_that_only_resembles_yaml_is_named() {
     let without_mark = CLEAN.bytes().flat_map(|byte| [byte, 0]).collect();
     let rows: [(Vec<u8>, _, _); _] = [
