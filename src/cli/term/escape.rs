@@ -9,7 +9,7 @@ use std::path::Path;
 use serde_json::Value;
 
 use super::terminal::clip;
-use phalanx_common::{escape_line, needs_escaping};
+use phalanx_common::{escape_line, needs_escaping, shell_quote};
 
 /// Escapes each line of `text` and joins them with `separator`.
 pub(crate) fn lines(text: &str, separator: &str) -> String {
@@ -20,6 +20,15 @@ pub(crate) fn lines(text: &str, separator: &str) -> String {
 /// Escapes a path onto one line. Bytes that aren't UTF-8 become U+FFFD.
 pub(crate) fn path(path: &Path) -> String {
     escape_line(&path.to_string_lossy())
+}
+
+/// Quotes a path for a suggested command, making sure that it can't be mistaken for a flag.
+pub(crate) fn argument(path: &Path) -> String {
+    if path.as_os_str().as_encoded_bytes().starts_with(b"-") {
+        shell_quote(Path::new(".").join(path))
+    } else {
+        shell_quote(path)
+    }
 }
 
 /// Escapes `text` onto one line of at most `width` characters.

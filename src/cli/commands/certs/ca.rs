@@ -3,9 +3,10 @@
 use std::path::PathBuf;
 
 use super::{DAY, show};
+use crate::term::escape::argument;
 use crate::term::exit::{CommandError, CommandResult};
 use crate::term::output::{print, print_warning};
-use phalanx_common::{Timestamp, UtcDateTime, shell_quote};
+use phalanx_common::{Timestamp, UtcDateTime};
 use phalanx_node::wall_clock;
 use phalanx_trust::Passphrase;
 use phalanx_trust::issue::{Ca, CaRequest, FileBatch};
@@ -58,7 +59,7 @@ fn create_ca(args: &CaArgs, now: Timestamp) -> Result<String, CommandError> {
     files.add_secret(key.clone(), ca.key_pem(secret.as_ref())?);
     files.add(certificate.clone(), ca.certificates_pem());
     files.write()?;
-    let argument = shell_quote(&certificate);
+    let ca_argument = argument(&certificate);
     let certificate = show(&certificate);
     let key = show(&key);
     if secret.is_none() {
@@ -67,7 +68,7 @@ fn create_ca(args: &CaArgs, now: Timestamp) -> Result<String, CommandError> {
         ));
     }
     let password = args.key_password_file.as_ref().map(|file| {
-        let file = shell_quote(file);
+        let file = argument(file);
         format!(" --ca-key-password-file {file}")
     });
     Ok(format!(
@@ -77,7 +78,7 @@ fn create_ca(args: &CaArgs, now: Timestamp) -> Result<String, CommandError> {
          {key}   CA key. Anyone who holds it can add members, so keep it off the nodes\n\n\
          Back up both files to another machine. Without the key, you can't renew certificates or \
          add nodes.\n\
-         Next: phalanx certs node --ca {argument}{} --id 0,1,2 --contact HOST:26502 nodes",
+         Next: phalanx certs node --ca {ca_argument}{} --id 0,1,2 --contact HOST:26502 nodes",
         ca.subject(),
         UtcDateTime(ca.not_after()),
         password.unwrap_or_default()

@@ -281,12 +281,20 @@ impl SubjectArgs {
 
 /// Returns a path as a setting's value, unless a node would reject or misread it.
 fn path_setting(path: &Path) -> Result<&str, CommandError> {
-    let is_plain = |text: &&str| !text.contains(needs_escaping) && !text.contains("${");
+    let is_plain = |text: &&str| {
+        let variables = [
+            (&*table::TLS_ENABLED, "false"),
+            (&*table::PRIVATE_KEY_PATH, *text),
+        ]
+        .map(|(row, value)| (row.key(Role::Broker).variable.clone(), value.to_owned()));
+        !text.contains(needs_escaping)
+            && phalanx_config::load(Role::Broker, None, variables.into_iter()).is_ok()
+    };
     path.to_str().filter(is_plain).ok_or_else(|| {
         CommandError::usage(ErrorReport::new(
             format!(
                 "cannot write {} to the settings, since paths must be UTF-8 without control \
-                 characters or ${{…}} placeholders",
+                 characters or placeholders such as ${{…}} and $(…)",
                 show(path)
             ),
             "choose another directory for OUT or --installed-in, or pass --settings none",

@@ -2,6 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
+use crate::term::escape::argument;
 use crate::term::output::{print_warning, report_warnings};
 use phalanx_common::{escape_line, shell_quote};
 use phalanx_config::schema::{self, SettingKey};
@@ -78,15 +79,6 @@ impl Overrides {
             words.push(format!("--config {}", argument(file)));
         }
         words.join(" ")
-    }
-}
-
-/// Quotes a path, making sure that it can't be mistaken for a flag.
-fn argument(path: &Path) -> String {
-    if path.as_os_str().as_encoded_bytes().starts_with(b"-") {
-        shell_quote(Path::new(".").join(path))
-    } else {
-        shell_quote(path)
     }
 }
 

@@ -606,12 +606,15 @@ fn certs_commands_keep_names_and_paths_as_text() {
     let (output, _) = assert_succeeds(dir, "ca Zoë's");
     assert!(output.contains(r"--ca 'Zoë'\''s/ca.pem' "), "{output}");
 
+    let (output, _) = assert_succeeds(dir, "ca -- -d2");
+    assert!(output.contains("--ca ./-d2/ca.pem "), "{output}");
+
     let node = "node --ca Zoë's/ca.pem --id 0";
     let args = format!("{node} --cn a\u{1b}[2J --settings none b\u{1b}[2J");
     let (output, _) = assert_succeeds(dir, &args);
     assert!(!output.contains('\u{1b}'), "{output:?}");
 
-    for path in ["/etc\nA=b", "/etc/${A}"] {
+    for path in ["/etc\nA=b", "/etc/${A}", "/opt/$(x)"] {
         let args = format!("{node} --settings env --installed-in {path} out");
         assert_fails(dir, &args, &["--installed-in"]);
     }
