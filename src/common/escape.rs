@@ -23,3 +23,20 @@ pub fn needs_escaping(character: char) -> bool {
             '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}'
         )
 }
+
+/// Drops the middle of a message that quotes excessively long input, keeping the cause at its start
+/// and the remedy at its end.
+#[must_use]
+pub fn elide(message: &str) -> String {
+    const KEPT_AT_EACH_END: usize = 500;
+    let offsets = || message.char_indices().map(|(offset, _)| offset);
+    match (
+        offsets().nth(KEPT_AT_EACH_END),
+        offsets().nth_back(KEPT_AT_EACH_END),
+    ) {
+        (Some(start), Some(end)) if start < end => {
+            format!("{}…{}", &message[..start], &message[end..])
+        }
+        _ => message.to_owned(),
+    }
+}

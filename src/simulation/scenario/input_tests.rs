@@ -175,6 +175,18 @@ fn large_scenarios_within_the_limits_load() {
 }
 
 #[test]
+fn long_names_are_elided_in_errors() {
+    let name = "a".repeat(100_000);
+    for text in [
+        format!("nodes: {{count: 1}}\n? {name}\n: 1"),
+        timeline(1, &format!("at: 1s, crash: 'group:{name}'"), 1),
+    ] {
+        let error = parse(&text).map(drop).unwrap_err();
+        assert!(error.len() < 2_000, "the error is {} bytes", error.len());
+    }
+}
+
+#[test]
 fn unusable_certificates_are_refused() {
     assert_refused(
         &with_certificate("from: 2y"),

@@ -1,6 +1,6 @@
 //! Detects a file's actual format, to explain why it couldn't be loaded.
 
-use phalanx_common::decode_text;
+use phalanx_common::{decode_text, elide};
 use x509_parser::asn1_rs::Tag;
 use zeroize::Zeroizing;
 
@@ -20,7 +20,7 @@ pub(crate) fn describe_format(bytes: &[u8]) -> String {
         _ if !labels.is_empty() => {
             return format!(
                 "the file is PEM containing {}, so two paths may have been swapped",
-                labels.join(", ")
+                elide(&labels.join(", "))
             );
         }
         [0xfe, 0xed, 0xfe, 0xed, ..] | [0xce, 0xce, 0xce, 0xce, ..] => {

@@ -330,3 +330,15 @@ fn error_keeps_file_name_as_text() {
     let remedy = error.remedy().unwrap();
     assert!(remedy.contains(r"-in $'/Zo\xc3\xab\'s\nkey' "), "{remedy}");
 }
+
+#[test]
+fn long_list_of_labels_is_elided() {
+    let pem = "-----BEGIN X-----\nAA==\n-----END X-----\n".repeat(5_000);
+    let error = certificates_from_pem(pem.as_bytes())
+        .unwrap_err()
+        .to_string();
+    assert!(
+        error.contains("PEM containing X") && error.len() < 2_000,
+        "{error}"
+    );
+}

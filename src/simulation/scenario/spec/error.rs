@@ -3,7 +3,7 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use phalanx_common::escape_line;
+use phalanx_common::{elide, escape_line};
 use phalanx_config::ConfigError;
 
 /// A line number and an error message.
@@ -41,6 +41,6 @@ pub(crate) fn invalid(file: &Path, (line, message): ScenarioLineError) -> Scenar
     ScenarioError::Invalid {
         file: file.to_owned(),
         line,
-        message,
+        message: elide(&message),
     }
 }
