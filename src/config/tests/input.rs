@@ -73,6 +73,7 @@ fn lists_are_read_in_every_unambiguous_form() {
             ": {dsn: 'a=1;b=2', ip: 10.0.0.1}",
             &["dsn=a=1;b=2", "ip=10.0.0.1"],
         ),
+        (VOTERS, ": [1-1, 1-2, 1-3]", &["1-1", "1-2", "1-3"]),
         (
             METADATA,
             ": ['tags=a=1,b=2', 'note=a b; c']",

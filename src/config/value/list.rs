@@ -51,7 +51,7 @@ pub(crate) fn split(kind: ValueKind, form: ListForm, text: &str) -> impl Iterato
 }
 
 /// Returns what to do about an element that would be valid, but reads like several.
-pub(crate) fn ambiguity(kind: ValueKind, element: &str) -> Option<&'static str> {
+pub(crate) fn ambiguity(kind: ValueKind, element: &str, is_alone: bool) -> Option<&'static str> {
     let is_list = |separators: &[char], is_element: fn(&str) -> bool| {
         // Shells and `.env` files leave `\n` as it is.
         let element = element.replace(r"\\", "_").replace(r"\n", ";");
@@ -59,7 +59,8 @@ pub(crate) fn ambiguity(kind: ValueKind, element: &str) -> Option<&'static str> 
         element.contains(separators) && parts.filter(|part| !part.is_empty()).all(is_element)
     };
     match kind {
-        ValueKind::MemberId if is_id_list(element) => {
+        // Beside other ids, `1-2` is more likely to be an id than a range.
+        ValueKind::MemberId if has_id_separator(element) || (is_alone && is_id_list(element)) => {
             Some("write out each id, separated by commas")
         }
         ValueKind::KeyValue
@@ -92,7 +93,11 @@ pub fn is_id_list(id: &str) -> bool {
     let numbers: Option<Vec<u32>> = parts.map(|part| part.parse().ok()).collect();
     let is_sequence = numbers.is_some_and(|it| it.len() > 1 && it.is_sorted_by(|a, b| a < b));
     let is_address = !id.starts_with('0') && id.replace('-', ".").parse::<IpAddr>().is_ok();
-    (is_sequence && !is_address) || [";", "|", "..", r"\n"].iter().any(|it| id.contains(it))
+    (is_sequence && !is_address) || has_id_separator(id)
+}
+
+fn has_id_separator(id: &str) -> bool {
+    [";", "|", "..", r"\n"].iter().any(|it| id.contains(it))
 }
 
 /// Returns whether the value in `key=value` is followed by a separator and another `key=`.
