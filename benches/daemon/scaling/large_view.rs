@@ -104,7 +104,8 @@ async fn commands(meter: &mut Meter, size: usize, admin: SocketAddr) -> Result<(
 }
 
 async fn views(meter: &mut Meter, size: usize, node: &Node) -> Result<()> {
-    let calls: [(_, fn(&Node) -> usize); _] = [
+    type Call = fn(&Node) -> usize;
+    let calls: [(_, Call); _] = [
         ("LiveView::filter", |node| {
             node.live().filter(|it| it.get("name").is_some()).len()
         }),

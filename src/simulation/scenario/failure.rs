@@ -22,7 +22,7 @@ pub struct ScenarioFailure {
     /// The seed that reproduces the failure.
     pub seed: u64,
     /// How an expectation failed. Other rules have no symptom.
-    pub(crate) symptom: Option<Symptom>,
+    pub(crate) symptom: Option<Box<Symptom>>,
 }
 
 impl fmt::Display for ScenarioFailure {

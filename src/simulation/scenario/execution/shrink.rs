@@ -71,7 +71,7 @@ pub fn shrink(
     if !search.try_candidate(start) {
         return None;
     }
-    if symptom.as_ref().is_some_and(Symptom::is_normal_state) {
+    if symptom.as_deref().is_some_and(Symptom::is_normal_state) {
         search.try_change(|scenario, failure| {
             let has_begun = |at: DurationSpec| at.0 <= failure.at;
             scenario
@@ -196,7 +196,7 @@ fn keep_failed_expectation(expect: &mut Expectations, rule: &FailedRule) -> Fail
 struct ScenarioShrinker<'r> {
     seed: u64,
     rule: FailedRule,
-    symptom: Option<Symptom>,
+    symptom: Option<Box<Symptom>>,
     run: &'r mut dyn FnMut(&ScenarioCase) -> Option<RunOutcome>,
     runs: usize,
     is_cancelled: bool,
