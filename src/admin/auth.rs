@@ -85,7 +85,7 @@ impl AccessPolicy {
 }
 
 /// What we know about a client from its connection.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct HttpClientInfo {
     /// Whether the client presented a certificate issued by a CA in
     /// `management.server.ssl.trustCertificate`.
@@ -161,7 +161,7 @@ impl Authorizer {
 
     pub(super) fn authorize(
         &self,
-        client: HttpClientInfo,
+        client: &HttpClientInfo,
         method: &Method,
         uri: &Uri,
         headers: &HeaderMap,
@@ -215,7 +215,7 @@ impl Authorizer {
         if is_read || cfg!(not(target_os = "linux")) {
             return Ok(());
         }
-        match client.socket.map(AcceptedSocket::client_user) {
+        match client.socket.as_ref().map(AcceptedSocket::client_user) {
             Some(ClientUser::Privileged) => Ok(()),
             Some(ClientUser::Other) => Err(DenyReason::ForeignUser),
             Some(ClientUser::Unknown) | None => Err(DenyReason::UnknownUser),
@@ -466,11 +466,11 @@ mod tests {
                 }
                 let client = HttpClientInfo {
                     has_certificate,
-                    ..own
+                    ..own.clone()
                 };
                 let verify = |method: Method, path: &str, is_allowed: bool| {
                     let result =
-                        authorizer.authorize(client, &method, &path.parse().unwrap(), &headers);
+                        authorizer.authorize(&client, &method, &path.parse().unwrap(), &headers);
                     let expected = is_allowed.then_some(()).ok_or(NoToken);
                     assert_eq!(result, expected, "{path} {api:?} {metrics:?} {bits:05b}");
                 };
@@ -496,7 +496,7 @@ mod tests {
         let authorizer = Authorizer::new(None, policy, [], false);
         let uri = Uri::from_static("/metadata/role");
         let decide = |method| {
-            authorizer.authorize(HttpClientInfo::default(), &method, &uri, &HeaderMap::new())
+            authorizer.authorize(&HttpClientInfo::default(), &method, &uri, &HeaderMap::new())
         };
         assert_eq!(decide(Method::GET), Ok(()));
         for method in [Method::DELETE, Method::PATCH, Method::POST, Method::PUT] {
@@ -538,7 +538,7 @@ mod tests {
                 header_map.append(HeaderName::try_from(name).unwrap(), value.parse().unwrap());
             }
             let result = authorizer.authorize(
-                own,
+                &own,
                 &method.parse().unwrap(),
                 &uri.parse().unwrap(),
                 &header_map,

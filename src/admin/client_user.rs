@@ -6,6 +6,7 @@
 use std::fs::{self, File};
 use std::io::{BufRead, BufReader};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::sync::{Arc, OnceLock};
 
 use tokio::net::TcpStream;
 
@@ -27,11 +28,13 @@ pub(super) enum ClientUser {
 }
 
 /// Identifies an accepted socket in the tables.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug)]
 pub(super) struct AcceptedSocket {
     client: SocketAddr,
     server: SocketAddr,
     inode: u64,
+    /// Shared by the connection's requests, since a socket never changes its owner.
+    user: Arc<OnceLock<ClientUser>>,
 }
 
 /// An established socket's line in one of the tables.
@@ -51,11 +54,20 @@ impl AcceptedSocket {
             client: canonical(stream.peer_addr().ok()?),
             server: canonical(stream.local_addr().ok()?),
             inode: inode(stream)?,
+            user: Arc::default(),
         })
     }
 
-    /// Looks up the client's user, which takes a few milliseconds.
-    pub(super) fn client_user(self) -> ClientUser {
+    /// Returns the client's user, looking it up unless an earlier request has identified it.
+    pub(super) fn client_user(&self) -> ClientUser {
+        match self.user.get().copied().unwrap_or_else(|| self.look_up()) {
+            ClientUser::Unknown => ClientUser::Unknown,
+            user => *self.user.get_or_init(|| user),
+        }
+    }
+
+    /// Reads the tables, which takes tens of milliseconds on a host with thousands of sockets.
+    fn look_up(&self) -> ClientUser {
         let client = find_row(|row| (row.local, row.remote) == (self.client, self.server));
         // If our end is still open afterwards, that row can't belong to a later connection that
         // reuses the client's port.
@@ -184,7 +196,8 @@ mod tests {
             assert_eq!(socket.client_user(), Privileged, "{dial} to {listen}");
             drop(client);
             assert_eq!(stream.read(&mut [0]).await.unwrap(), 0);
-            assert_eq!(socket.client_user(), Unknown, "{dial} to {listen}");
+            assert_eq!(socket.look_up(), Unknown, "{dial} to {listen}");
+            assert_eq!(socket.client_user(), Privileged, "should be remembered");
         }
     }
 
