@@ -12,6 +12,9 @@
 //!
 //! A roll call that fails stays open, and keeps pinging the silent members at a low rate. Any sign
 //! of a better outcome starts a new one, so that the status never ends on stale answers.
+//!
+//! An overloaded cluster raises suspicions all the time, and roll calls could keep it that way.
+//! Late answers therefore postpone both the next round and the next roll call.
 
 mod expected;
 mod roll_call;
@@ -40,6 +43,12 @@ const ROUNDS_PER_FAILURE_TIMEOUT: u32 = 20;
 const PAUSE_ROUNDS: u32 = 4;
 /// How many rounds a ping over a connection may take.
 const CONNECTION_ROUNDS: u32 = 8;
+/// How many of an answer's round trips must pass before the next round.
+const ROUND_TRIPS_PER_ROUND: u32 = 4;
+/// How many of the deciding answer's round trips must pass before the next roll call.
+const ROUND_TRIPS_PER_REST: u32 = 40;
+/// The longest rest that late answers can cause, in rounds.
+const REST_ROUNDS_MAX: u32 = 60;
 
 /// Whether a node can reach most of the members that it expects.
 ///
@@ -108,6 +117,13 @@ pub(crate) struct ReachabilityTracker {
     needs_call: bool,
     /// The earliest time for the next round.
     round_at: Timestamp,
+    /// How long the latest answer took.
+    round_trip: Duration,
+    /// The rest after the latest roll call that passed.
+    rest: Duration,
+    /// Whether the latest roll call followed closely on another. Late answers alone may only
+    /// mean that the members are far away.
+    is_back_to_back: bool,
     /// The id of the latest port check. Ids count down, since the failure detector's count up.
     last_port_check: u64,
 }
@@ -121,6 +137,9 @@ impl ReachabilityTracker {
             call: None,
             needs_call: false,
             round_at: now,
+            round_trip: Duration::ZERO,
+            rest: Duration::ZERO,
+            is_back_to_back: false,
             last_port_check: u64::MAX,
         }
     }
@@ -256,6 +275,7 @@ impl ReachabilityTracker {
         if let Standing::Connected { since } = self.standing {
             self.expected.do_without(since, context.now);
         }
+        self.is_back_to_back = context.now <= self.round_at + self.rest;
         let own = context.options.local.id.clone();
         let members = self.expected.members_to_call(context);
         // A sample could end the status by luck.
@@ -264,28 +284,37 @@ impl ReachabilityTracker {
         self.conclude(context);
     }
 
+    fn pace(&self, context: &MembershipContext) -> Pace {
+        let is_strained = context.swim.prober().is_slow()
+            || self.round_trip > context.options.membership.probe_timeout
+            || self.rest > round_length(context) * PAUSE_ROUNDS;
+        if is_strained && self.is_back_to_back {
+            Pace::Gentle
+        } else {
+            Pace::Quick
+        }
+    }
+
     fn run_round(
         &mut self,
         context: &mut MembershipContext,
         requests: &mut Requests,
         links: &mut LinkTable,
     ) {
+        let pace = self.pace(context);
         let Some(call) = &mut self.call else {
             return;
         };
         let now = context.now;
-        let prober = context.swim.prober();
-        let floor = prober.timeout_floor(&context.options.membership);
+        let floor = context
+            .swim
+            .prober()
+            .timeout_floor(&context.options.membership);
         let round = round_length(context).max(floor);
-        let pace = if prober.is_slow() {
-            Pace::Gentle
-        } else {
-            Pace::Quick
-        };
         self.round_at = now + round;
         for ping in call.start_round(context, &self.expected, pace) {
             context.swim.ping_as_observer(now, &ping.to);
-            if ping.uses_connection {
+            if ping.uses_connection && !links.should_defer_dial(context, &ping.to) {
                 let owner = RequestOwner::RollCall { sent_at: now };
                 let deadline = now + round * CONNECTION_ROUNDS;
                 requests.start(context, links, &ping.to, owner, Request::Ping, deadline);
@@ -356,6 +385,10 @@ impl ReachabilityTracker {
         };
         if call.record_answer(from, sent_at) {
             self.needs_call |= call.has_failed();
+            self.round_trip = context.now.saturating_since(sent_at);
+            let delay = self.round_trip * ROUND_TRIPS_PER_ROUND;
+            let delay = delay.min(round_length(context) * PAUSE_ROUNDS);
+            self.round_at = self.round_at.max(context.now + delay);
             self.conclude(context);
         }
     }
@@ -369,10 +402,9 @@ impl ReachabilityTracker {
         match call.poll_verdict() {
             None => {}
             Some(Verdict::Passed) => {
-                // Resting in proportion to the cost bounds the load during a storm of suspicions.
-                let samples = call.called_len().div_ceil(SAMPLE_LEN);
-                let rest = round_length(context).saturating_mul(samples as u32);
-                self.round_at = now + rest;
+                let called = call.called_len();
+                self.rest = self.next_rest(context, called);
+                self.round_at = now + self.rest;
                 self.call = None;
                 let since = match self.standing {
                     Standing::Connected { since }
@@ -388,6 +420,16 @@ impl ReachabilityTracker {
                 self.needs_call = false;
             }
         }
+    }
+
+    /// Returns how long to rest after a roll call. Resting in proportion to its cost bounds the load
+    /// during a storm of suspicions.
+    fn next_rest(&self, context: &MembershipContext, called: usize) -> Duration {
+        let round = round_length(context);
+        let for_pings = round.saturating_mul(called.div_ceil(SAMPLE_LEN) as u32);
+        // Back off gradually, so that a single stall can't hide a partition that follows it.
+        let limit = (self.rest.max(round) * 8).min(round * REST_ROUNDS_MAX);
+        for_pings.max((self.round_trip * ROUND_TRIPS_PER_REST).min(limit))
     }
 }
 

@@ -21,8 +21,11 @@ use crate::context::MembershipContext;
 use phalanx_common::Timestamp;
 use phalanx_gossip::member::MemberId;
 
-/// Number of pings in the first round, and in each round of a slow node or a failed roll call.
+/// Number of pings in the first round, and in each round of a failed roll call.
 pub(super) const SAMPLE_LEN: usize = 12;
+/// At a [gentle](Pace::Gentle) pace, a round pings one member in this many.
+const GENTLE_SHARE: usize = 8;
+const GENTLE_LEN_MIN: usize = 3;
 /// Number of pings in any other round.
 const PINGS_MAX: usize = 64;
 /// Which of a member's pings also tries TCP. Waiting for the third avoids a dial for mere loss.
@@ -36,7 +39,7 @@ const REDIAL_ROUNDS: u32 = 4;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Pace {
     Quick,
-    /// This node is slow, so more pings would only make the acks later.
+    /// The cluster seems overloaded, so more pings would only make the acks later.
     Gentle,
 }
 
@@ -153,7 +156,10 @@ impl RollCall {
     ) -> Vec<RollCallPing> {
         self.is_between_rounds = false;
         let is_sample = self.rounds == 0 && self.accepts_sample;
-        let len = if is_sample || self.has_failed || pace == Pace::Gentle {
+        let len = if pace == Pace::Gentle {
+            let members = self.called.len() + self.uncalled.len();
+            (members / GENTLE_SHARE).clamp(GENTLE_LEN_MIN, SAMPLE_LEN)
+        } else if is_sample || self.has_failed {
             SAMPLE_LEN
         } else {
             PINGS_MAX

@@ -8,7 +8,9 @@ use crate::engine::options::{NetworkOptions, plain_options};
 use crate::model::rng::SimRng;
 use crate::model::traffic::PacketKind;
 use crate::tests::{formed, secs, start_and_converge};
-use crate::{FaultEffect, FaultRule, IpProtocol, LossModel, NodeId, RuleId, TranscriptDetail};
+use crate::{
+    FaultEffect, FaultRule, IpProtocol, Latency, LossModel, NodeId, RuleId, TranscriptDetail,
+};
 use phalanx_gossip::member::MemberState;
 use phalanx_protocol::MembershipOptions;
 use phalanx_protocol::Reachability::{self, Connected, CutOff, Unknown};
@@ -138,6 +140,20 @@ fn minority_is_cut_off_until_heal() {
             println!("{minority} of {size}");
             let duration = secs(if seed % 2 == 0 { 2 } else { 120 });
             Fleet::stable(size, seed).check_partition(minority, duration);
+        }
+    }
+}
+
+/// Every ack is later than the probe timeout, which mustn't be mistaken for overload.
+#[test]
+fn distant_minority_is_cut_off_in_time() {
+    for (size, minority) in [(5, 2), (30, 7)] {
+        for seed in seeds(1..=10) {
+            let mut fleet = Fleet::stable(size, seed);
+            let delay = FaultEffect::Delay(Latency::constant(Duration::from_millis(60)));
+            fleet.network.add_rule(FaultRule::everywhere(None, delay));
+            fleet.run_healthy(secs(30));
+            fleet.check_partition(minority, secs(20));
         }
     }
 }
