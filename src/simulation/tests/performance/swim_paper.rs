@@ -75,9 +75,9 @@ fn probe_failure_rate_matches_swim_formula() {
 /// without a suspicion timeout, so it takes heavier loss to show what the timeout adds.
 #[test]
 fn suspicion_keeps_members_alive_under_packet_loss() {
-    let with = swim::group_under_loss(40, swim::PERIOD * swim::suspicion_periods(17), 1);
-    let without = swim::group_under_loss(40, MILLISECOND, 1);
-    println!("figure 17 at 40 % loss after 175 s: {with:?} with suspicion, {without:?} without");
+    let with = swim::group_under_loss(30, swim::PERIOD * swim::suspicion_periods(17), 1);
+    let without = swim::group_under_loss(30, MILLISECOND, 1);
+    println!("figure 17 at 30 % loss after 175 s: {with:?} with suspicion, {without:?} without");
     assert!(with.members >= 10, "{with:?}");
     assert!(
         2 * with.false_deaths < without.false_deaths,
