@@ -34,6 +34,8 @@ use expected::ExpectedMembers;
 use phalanx_common::{RefusalCode, Timestamp};
 use phalanx_gossip::member::MemberId;
 use phalanx_gossip::swim::{DeathCause, PortState, SwimEvent};
+use phalanx_gossip::wire::hash::id_hash;
+use phalanx_gossip::wire::sync::WANTED_MEMBERS_MAX;
 use roll_call::{Pace, RollCall, SAMPLE_LEN, Verdict};
 
 /// A roll call's rounds are this many times shorter than `failure_timeout`, so that a node knows it
@@ -124,6 +126,8 @@ pub(crate) struct ReachabilityTracker {
     /// Whether the latest roll call followed closely on another. Late answers alone may only
     /// mean that the members are far away.
     is_back_to_back: bool,
+    /// The latest member to appear while this node was cut off, until it has been asked for news.
+    returned: Option<MemberId>,
     /// The id of the latest port check. Ids count down, since the failure detector's count up.
     last_port_check: u64,
 }
@@ -140,6 +144,7 @@ impl ReachabilityTracker {
             round_trip: Duration::ZERO,
             rest: Duration::ZERO,
             is_back_to_back: false,
+            returned: None,
             last_port_check: u64::MAX,
         }
     }
@@ -183,6 +188,7 @@ impl ReachabilityTracker {
                     call.add(member.id());
                 }
                 self.needs_call |= self.is_cut_off();
+                self.returned = self.is_cut_off().then(|| member.id().clone());
             }
             SwimEvent::MemberSuspected { .. } => {
                 self.expected.handle_doubt(context, context.now);
@@ -268,7 +274,27 @@ impl ReachabilityTracker {
         if self.needs_call && !is_undecided && self.round_at <= context.now {
             self.start_call(context);
         }
+        self.ask_about_leaves(context, requests, links);
         self.run_round(context, requests, links);
+    }
+
+    /// Asks a member from across the partition about the members that are still silent. They may
+    /// have left in the meantime, and nobody gossips about that any more.
+    fn ask_about_leaves(
+        &mut self,
+        context: &mut MembershipContext,
+        requests: &mut Requests,
+        links: &mut LinkTable,
+    ) {
+        let has_failed = !self.needs_call && self.call.as_ref().is_some_and(RollCall::has_failed);
+        if let Standing::CutOff { unanswered } = &self.standing
+            && let Some(peer) = self.returned.take_if(|_| has_failed)
+        {
+            let ids = unanswered.iter().map(|id| id_hash(id.as_str()));
+            let want = Request::WantMembers(ids.take(WANTED_MEMBERS_MAX).collect());
+            let deadline = context.deadline();
+            requests.start(context, links, &peer, RequestOwner::Sync, want, deadline);
+        }
     }
 
     fn start_call(&mut self, context: &MembershipContext) {

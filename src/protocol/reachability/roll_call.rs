@@ -185,7 +185,7 @@ impl RollCall {
             let has_udp = member.is_some_and(|it| context.swim.exchanges_datagrams(it));
             let is_redialed = redialed == Some(id);
             let checks_port = callee.pings == TCP_PING || is_redialed;
-            let is_dialed = callee.pings == if has_udp { TCP_PING } else { 1 } || is_redialed;
+            let is_dialed = checks_port || (callee.pings == 1 && !has_udp);
             if checks_port {
                 callee.tcp_tried_in = Some(round);
             }

@@ -207,7 +207,7 @@ fn minority_that_forms_in_two_steps_stays_cut_off() {
 /// The departed members' hosts are gone too, so only the others can tell the minority of the leaves.
 #[test]
 fn status_ends_at_heal_although_most_members_left_meanwhile() {
-    for count in [1, 2] {
+    for (count, duration) in [(1, secs(60)), (1, secs(150)), (2, secs(60)), (2, secs(150))] {
         for seed in seeds(1..=10) {
             let mut fleet = Fleet::stable(14, seed);
             let (minority, partition) = fleet.split_off(count);
@@ -220,7 +220,7 @@ fn status_ends_at_heal_although_most_members_left_meanwhile() {
             let remaining = [&minority[..], &fleet.members].concat();
             let gone = FaultRule::partition(&[&departed, &remaining]);
             fleet.network.add_rule(gone);
-            fleet.run_with(secs(150), &minority, CutOff);
+            fleet.run_with(duration, &minority, CutOff);
             fleet.network.remove_rule(partition);
             fleet.expect_within(secs(15), &minority, Connected);
         }
