@@ -137,7 +137,7 @@ const FAILURES: &[(&[&str], &str, &str, &str)] = &[
 /// Faults that have no bearing on any of the failures.
 const NOISE: [&str; 3] = [
     "link: {duplicate: 10%}, for: 1s",
-    "metadata: {nodes: random:1, key: noise, value: a}",
+    "metadata: {nodes: n1, key: noise, value: a}",
     "inject: {to: random:2, kind: random}",
 ];
 
