@@ -74,7 +74,8 @@ pub(super) struct RollCall {
 struct Callee {
     is_expected: bool,
     has_answered: bool,
-    /// Whether the node at this member's address refuses us, so that dialing it is pointless.
+    /// Whether the node at this member's address has refused us. Once the member is dead, its return
+    /// will raise an event, so dialing it is pointless.
     is_refusing: bool,
     first_ping_at: Timestamp,
     pings: u32,
@@ -191,7 +192,7 @@ impl RollCall {
             }
             RollCallPing {
                 to: id.clone(),
-                uses_connection: is_dialed && !callee.is_refusing,
+                uses_connection: is_dialed && (!callee.is_refusing || context.is_live(id)),
                 checks_port,
             }
         };

@@ -949,6 +949,25 @@ fn regressions() -> Vec<Regression> {
             },
             faults: "[{at: 5s 922ms, for: 19s 888ms, isolate: n2}]",
         },
+        // A roll call never asked a live member again once it had refused a dial.
+        Regression {
+            seed: 90046,
+            setup: Setup {
+                transport: Quic,
+                members: 5,
+                voters: 5,
+                security: SharedCertificates(1),
+                has_identity_rule: false,
+                restarts_with_new_key: true,
+                has_udp: false,
+                workload: vec![Broadcast, DrainAndLeave, Metadata, OneWayMessage, Request],
+                has_two_releases: true,
+                ..base()
+            },
+            faults: "[{at: 1s 182ms, for: 18s 541ms, pause: n1}, \
+                     {at: 3s 465ms, for: 23s 960ms, pause: n4}, \
+                     {at: 4s 454ms, for: 23s 326ms, pause: n5}]",
+        },
     ]
 }
 
