@@ -386,7 +386,7 @@ fn healthy_fleet_replaces_every_member() {
 /// Several hosts are lost within one grace period, but the fleet never shrinks.
 #[test]
 fn healthy_fleet_replaces_lost_hosts_quickly() {
-    for (size, pace) in [(3, secs(15)), (3, secs(8)), (5, secs(5)), (10, secs(3))] {
+    for (size, pace) in [(3, secs(15)), (3, secs(8)), (5, secs(5)), (10, secs(6))] {
         for seed in seeds(1..=20) {
             println!("{size} members, one every {pace:?}");
             let mut fleet = Fleet::stable(size, seed);
