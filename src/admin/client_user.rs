@@ -68,10 +68,13 @@ impl AcceptedSocket {
 
     /// Reads the tables, which takes tens of milliseconds on a host with thousands of sockets.
     fn look_up(&self) -> ClientUser {
-        let client = find_row(|row| (row.local, row.remote) == (self.client, self.server));
+        let port = self.client.port();
+        let client = find_row(port, |row| {
+            (row.local, row.remote) == (self.client, self.server)
+        });
         // If our end is still open afterwards, that row can't belong to a later connection that
         // reuses the client's port.
-        let own = find_row(|row| row.inode == self.inode);
+        let own = find_row(port, |row| row.inode == self.inode);
         match client.zip(own) {
             Some((client, own)) => ClientUser::new(client.uid, own.uid, are_all_users_mapped),
             None => ClientUser::Unknown,
@@ -107,10 +110,13 @@ impl SocketRow {
     }
 }
 
-fn find_row(is_wanted: impl Fn(&SocketRow) -> bool) -> Option<SocketRow> {
+/// Searches the sockets with `port` at either end. Parsing every line would be much slower.
+fn find_row(port: u16, is_wanted: impl Fn(&SocketRow) -> bool) -> Option<SocketRow> {
+    let port = format!(":{port:04X} ");
     let tables = TABLES.iter().filter_map(|table| File::open(table).ok());
     tables
         .flat_map(|table| BufReader::new(table).lines().map_while(Result::ok))
+        .filter(|line| line.contains(&port))
         .filter_map(|line| SocketRow::parse(&line))
         .find(is_wanted)
 }
