@@ -29,8 +29,6 @@ pub(super) struct ExpectedMembers {
     founded_at: Timestamp,
     /// When this node last had reason to doubt that the live members are all running.
     doubted_at: Timestamp,
-    /// How many of this node's probes have failed.
-    probes_failed: u64,
     /// When to next look for newcomers to promote.
     promote_at: Timestamp,
 }
@@ -43,7 +41,6 @@ impl ExpectedMembers {
             met_at: None,
             founded_at: now,
             doubted_at: Timestamp::ZERO,
-            probes_failed: 0,
             promote_at: now,
         }
     }
@@ -150,13 +147,8 @@ impl ExpectedMembers {
         self.doubted_at = context.now;
     }
 
-    /// Looks for failed probes, since those of suspects raise no event. This also promotes
-    /// newcomers now and then, to free their memory.
+    /// Promotes newcomers now and then, to free their memory.
     pub(super) fn handle_timeout(&mut self, context: &MembershipContext) {
-        let probes_failed = context.swim.stats().probes_failed;
-        if std::mem::replace(&mut self.probes_failed, probes_failed) < probes_failed {
-            self.handle_doubt(context, context.now);
-        }
         if self.promote_at <= context.now {
             self.promote_at = context.now + probation(context);
             self.promote(context, context.now);

@@ -1,9 +1,9 @@
 //! Tracks whether this node is cut off, meaning that most of the members it expects are silent.
 //!
 //! The member list can't answer that. An isolated node takes minutes to declare a large cluster
-//! dead, and afterwards looks just like a healthy cluster of one. Instead, any suspicion or pause
-//! starts a *roll call*, which pings members until most have either answered or stayed silent.
-//! Nothing is sent while probes succeed.
+//! dead, and afterwards looks just like a healthy cluster of one. Instead, any suspicion, failed
+//! probe or pause starts a *roll call*, which pings members until most have either answered or stayed
+//! silent. Nothing is sent while probes succeed.
 //!
 //! | module | responsibility |
 //! |---|---|
@@ -117,6 +117,8 @@ pub(crate) struct ReachabilityTracker {
     call: Option<RollCall>,
     /// Whether something has happened that the latest roll call may not reflect.
     needs_call: bool,
+    /// How many of this node's probes have failed.
+    probes_failed: u64,
     /// The earliest time for the next round.
     round_at: Timestamp,
     /// How long the latest answer took.
@@ -140,6 +142,7 @@ impl ReachabilityTracker {
             expected: ExpectedMembers::new(now),
             call: None,
             needs_call: false,
+            probes_failed: 0,
             round_at: now,
             round_trip: Duration::ZERO,
             rest: Duration::ZERO,
@@ -262,6 +265,12 @@ impl ReachabilityTracker {
         requests: &mut Requests,
         links: &mut LinkTable,
     ) {
+        // A failed probe raises no event if its target is already suspect or has just been heard of.
+        let probes_failed = context.swim.stats().probes_failed;
+        if std::mem::replace(&mut self.probes_failed, probes_failed) < probes_failed {
+            self.expected.handle_doubt(context, context.now);
+            self.needs_call |= !self.is_cut_off();
+        }
         self.expected.handle_timeout(context);
         if self.next_timeout().is_none_or(|at| at > context.now) {
             return;
