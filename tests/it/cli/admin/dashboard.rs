@@ -726,7 +726,7 @@ fn browser_dashboard_follows_restart_despite_wrong_clock() {
 
 #[ignore = "slow; run by `.ci/run book`"]
 #[test]
-fn browser_dashboard_keeps_focus_and_counts_as_gateway_comes_and_goes() {
+fn browser_dashboard_follows_gateway_without_losing_focus() {
     let Some(page) = BrowserPage::open() else {
         return;
     };
