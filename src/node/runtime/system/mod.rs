@@ -17,6 +17,7 @@ use phalanx_common::Timestamp;
 use udp::SystemUdpSocket;
 
 pub use stream::SystemTcpStream;
+pub use tcp::keep_queues_short;
 
 /// The port used for route lookups. Nothing is ever sent to it.
 const DISCARD_PORT: u16 = 9;

@@ -67,8 +67,13 @@ pub(super) async fn connect(
 /// Makes the kernel send data immediately and limits how much it will queue.
 ///
 /// Otherwise, a message could get stuck behind megabytes of stream data, which takes many seconds
-/// to send on a slow network.
-fn keep_queues_short(stream: &TcpStream) -> io::Result<()> {
+/// to send on a slow network. Each peer that stopped reading would also tie up megabytes of socket
+/// buffers, which count towards a container's memory limit.
+///
+/// # Errors
+///
+/// Fails if the connection is already gone.
+pub fn keep_queues_short(stream: &TcpStream) -> io::Result<()> {
     #[cfg(target_os = "linux")]
     SockRef::from(stream).set_tcp_notsent_lowat(UNSENT_LEN_MAX)?;
     // Frames are written whole, so Nagle's algorithm would only add delay.
