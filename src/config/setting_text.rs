@@ -114,7 +114,7 @@ fn opens_wrapped_list(kind: ValueKind, element: &str) -> bool {
         _ => &[],
     };
     let rest = element.trim_start_matches(own_brackets);
-    rest.starts_with(BRACKETS) || rest.starts_with(['"', '\''])
+    rest.starts_with(BRACKETS) || rest.starts_with(['"', '\'']) || rest.starts_with("@(")
 }
 
 /// Prepares `value` for an error message by masking secrets and truncating long values.

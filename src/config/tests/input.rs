@@ -62,6 +62,8 @@ fn lists_are_read_in_every_unambiguous_form() {
             &["rack=r1", "Tier=web"],
         ),
         (METADATA, ": {a.b: 1, c: }", &["a.b=1", "c="]),
+        (METADATA, ": {a: b, 8080: http}", &["a=b", "8080=http"]),
+        (METADATA, ": {0: a=b}", &["a=b"]),
         (METADATA, ": {zone: a, host: b}", &["zone=a", "host=b"]),
         (
             METADATA,
@@ -145,6 +147,11 @@ fn list_never_becomes_one_element() {
         (METADATA, "cert=YQ==;rack=r1"),
         (METADATA, "rack=r1; tier = web"),
         (METADATA, "rack=r1&tier=web"),
+        (METADATA, "rack=r1，tier=web"),
+        (METADATA, ":\n  rack=r1\n  owner=Jane Doe"),
+        (METADATA, ":\n  rack=r1\n  url=http://a/?b=c"),
+        (METADATA, ":\n  -rack=r1\n  -tier=web"),
+        (NAME, "node-{memberId} gateway-{memberId}"),
         (METADATA, r"rack=r1\ntier=web"),
         (METADATA, ":\n  - rack=r1\n    - tier=web"),
         (NAME, ".*a;.*b"),
@@ -169,6 +176,29 @@ fn list_never_becomes_one_element() {
 }
 
 #[test]
+fn list_syntax_never_becomes_part_of_an_element() {
+    for (key, value, cause) in [
+        (VOTERS, r"0\,1\,2", "remove the backslash"),
+        (URI, r"spiffe://a/b\,spiffe://a/c", "remove the backslash"),
+        (VOTERS, "@(0,1,2)", "without brackets"),
+        (VOTERS, ": |\n  0\n  #1\n  2", "remove the `|`"),
+        (METADATA, ": |\n  - rack=r1\n  - tier=web", "remove the `|`"),
+        (METADATA, ": |\n  rack=r1\n  # tier=web", "remove the `|`"),
+    ] {
+        let error = values(key, value).unwrap_err();
+        assert!(error.contains(cause), "{value}: {error}");
+    }
+}
+
+#[test]
+fn broker_that_misspells_its_own_voter_id_is_refused() {
+    let yaml = |id| format!("zeebe.broker.cluster: {{nodeId: {id}, voters: [00, 01, 02]}}");
+    let error = load_values(Role::Broker, &yaml("01"), &[]).unwrap_err();
+    assert!(error.contains("write 1 instead"), "{error}");
+    load_values(Role::Broker, &yaml("3"), &[]).unwrap();
+}
+
+#[test]
 fn keys_below_a_setting_are_not_dropped() {
     let contacts = "zeebe.broker.cluster.initialContactPoints";
     for (key, value) in [
@@ -177,6 +207,7 @@ fn keys_below_a_setting_are_not_dropped() {
         (VOTERS, ": {0,1,2}"),
         (METADATA, ": [{name: rack, value: r1}]"),
         (METADATA, ": {tags: [a, b]}"),
+        (METADATA, ": {rack:r1,tier:web}"),
         (METADATA, ": {clusterName: prod}"),
         (METADATA, ": {clusterSize: 3}"),
         (METADATA, ": {membership: {probeInterval: 5s}}"),

@@ -52,6 +52,8 @@ pub(crate) fn split(kind: ValueKind, form: ListForm, text: &str) -> impl Iterato
 
 /// Returns what to do about an element that would be valid, but reads like several.
 pub(crate) fn ambiguity(kind: ValueKind, element: &str, is_alone: bool) -> Option<&'static str> {
+    const QUOTED_YAML: &str = "write one `- element` per line, and remove the `|` or quotes that \
+                               turn dashes and comments into text";
     let is_list = |separators: &[char], is_element: fn(&str) -> bool| {
         // Shells and `.env` files leave `\n` as it is.
         let element = element.replace(r"\\", "_").replace(r"\n", ";");
@@ -59,6 +61,14 @@ pub(crate) fn ambiguity(kind: ValueKind, element: &str, is_alone: bool) -> Optio
         element.contains(separators) && parts.filter(|part| !part.is_empty()).all(is_element)
     };
     match kind {
+        // This is how Helm's `--set` escapes a comma, and it often gets copied into files.
+        ValueKind::MemberId | ValueKind::IdentityRule(IdentityRuleKind::Uri)
+            if element.ends_with('\\') =>
+        {
+            Some("remove the backslash before each comma")
+        }
+        ValueKind::MemberId if element.starts_with('#') => Some(QUOTED_YAML),
+        ValueKind::KeyValue if element.starts_with(['-', '#']) => Some(QUOTED_YAML),
         // Beside other ids, `1-2` is more likely to be an id than a range.
         ValueKind::MemberId if has_id_separator(element) || (is_alone && is_id_list(element)) => {
             Some("write out each id, separated by commas")
@@ -76,6 +86,11 @@ pub(crate) fn ambiguity(kind: ValueKind, element: &str, is_alone: bool) -> Optio
         }
         ValueKind::IdentityRule(IdentityRuleKind::CommonName) if is_list(&[',', ';'], is_name) => {
             Some("give each rule its own list element, or write [,] or [;] to match the character")
+        }
+        ValueKind::IdentityRule(IdentityRuleKind::CommonName)
+            if is_list(&[' '], |it| it.contains("{memberId}") && is_name(it)) =>
+        {
+            Some("give each rule its own list element, or write [ ] to match a space")
         }
         ValueKind::IdentityRule(IdentityRuleKind::CommonName) if is_bracketed_list(element) => {
             Some("remove the brackets, and give each rule its own list element")
@@ -104,7 +119,7 @@ fn has_id_separator(id: &str) -> bool {
 ///
 /// A value with pairs of its own is left alone, as in `tags=a=1,b=2` or a URL's query.
 fn has_second_pair(element: &str) -> bool {
-    const SEPARATORS: [char; 5] = [',', ';', '|', '&', '\n'];
+    const SEPARATORS: [char; 8] = [',', ';', '|', '&', '\n', '，', '；', '、'];
     let segments: Vec<_> = element.split('=').skip(1).collect();
     // Base64 padding belongs to the first value.
     let is_padded = |next: &str| next.is_empty() || next.starts_with(SEPARATORS);
@@ -112,10 +127,9 @@ fn has_second_pair(element: &str) -> bool {
         let text = pair[0].trim_end();
         let before = text.trim_end_matches(is_key_character);
         let has_key = text[before.len()..].starts_with(char::is_alphanumeric);
-        let value = before.trim_end_matches([' ', '\t']);
-        let is_query = value.contains('?') && value.ends_with('&');
-        // YAML folds a list element that is indented too far into the previous one.
-        let is_separated = value.ends_with(SEPARATORS) || value.ends_with(" -");
+        let is_query = before.contains('?') && before.ends_with('&');
+        // YAML joins lines with a space if their dashes are missing or indented too far.
+        let is_separated = before.ends_with(SEPARATORS) || before.ends_with([' ', '\t']);
         if has_key && is_separated && !is_query {
             return true;
         }
