@@ -70,9 +70,9 @@ impl Token {
     /// Returns a [`TokenError`] if a secret has an invalid character or length, or if there are
     /// more than two. The error never includes the secret.
     pub fn new(secret: &str) -> Result<Self, TokenError> {
-        // A byte order mark would turn a leading comment into a secret.
-        let lines = secret.trim_start_matches('\u{feff}').split(['\n', '\r']);
-        let lines = lines.map(str::trim);
+        // When two files are joined, any line may start with a byte order mark.
+        let lines = secret.split(['\n', '\r']);
+        let lines = lines.map(|line| line.trim_start_matches('\u{feff}').trim());
         let lines = lines.filter(|line| !line.is_empty() && !line.starts_with('#'));
         let secrets: Arc<[_]> = lines.map(parse_secret).collect::<Result<_, _>>()?;
         match secrets.len() {
@@ -161,6 +161,8 @@ mod tests {
     fn token_ignores_byte_order_mark() {
         let token = Token::new("\u{feff}# Generated file\n12345678");
         assert_eq!(token, Token::new("12345678"));
+        let joined = Token::new("\u{feff}12345678\n\u{feff}abcdefgh");
+        assert_eq!(joined.unwrap(), Token::new("12345678\nabcdefgh").unwrap());
     }
 
     #[test]
