@@ -14,10 +14,12 @@ pub fn escape_line(text: &str) -> String {
     escaped
 }
 
-/// Returns true for C0, DEL, C1, the line and paragraph separators, and bidirectional controls.
+/// Returns true for C0, DEL, C1, the line and paragraph separators, bidirectional controls, and the
+/// zero-width spaces that make different names look the same.
 #[must_use]
 pub fn needs_escaping(character: char) -> bool {
     character.is_control()
+        || matches!(character, '\u{200b}' | '\u{2060}' | '\u{feff}')
         || matches!(
             character,
             '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}'

@@ -75,8 +75,8 @@ mod tests {
 
     use super::*;
 
-    const MALICIOUS: &str = "é\n\r\u{1b}[2J\u{7f}\u{9b}\u{202e}\u{2066}";
-    const ESCAPED: &str = r"é\n\r\u{1b}[2J\u{7f}\u{9b}\u{202e}\u{2066}";
+    const MALICIOUS: &str = "é\n\r\u{1b}[2J\u{7f}\u{9b}\u{202e}\u{2066}\u{200b}\u{feff}";
+    const ESCAPED: &str = r"é\n\r\u{1b}[2J\u{7f}\u{9b}\u{202e}\u{2066}\u{200b}\u{feff}";
 
     #[test]
     fn control_characters_in_nested_json_are_escaped() {

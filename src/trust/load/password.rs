@@ -65,7 +65,7 @@ impl Password {
         let is_invisible = |it: char| {
             needs_escaping(it)
                 || (it.is_whitespace() && it != ' ')
-                || matches!(it, '\u{200b}'..='\u{200d}' | '\u{2060}' | '\u{feff}')
+                || matches!(it, '\u{200c}' | '\u{200d}')
         };
         Some(if text.is_empty() {
             "no passphrase was given, or the first line of its file is empty"
