@@ -275,7 +275,13 @@ impl SubjectArgs {
     fn identity_rule(&self) -> Option<String> {
         let is_literal = |letter: char| letter.is_ascii_alphanumeric() || " -_.{}".contains(letter);
         let is_bound = self.cn.contains("{memberId}") && self.cn.chars().all(is_literal);
-        is_bound.then(|| self.cn.replace('.', "\\."))
+        let escape = |text: &str| {
+            text.replace('.', r"\.")
+                .replace('{', r"\{")
+                .replace('}', r"\}")
+        };
+        let parts: Vec<_> = self.cn.split("{memberId}").map(escape).collect();
+        is_bound.then(|| parts.join("{memberId}"))
     }
 }
 

@@ -179,6 +179,11 @@ fn generated_configs_pass_config_check() {
             "node0.yaml",
             &["[\"{memberId}\\\\.example\"]"],
         ),
+        (
+            "--id 1 --cn {env}-{memberId}",
+            "node1.yaml",
+            &[r#"["\\{env\\}-{memberId}"]"#],
+        ),
     ] {
         let out = format!("{}-{file}", options.len());
         let (_, warnings) = assert_succeeds(dir, &format!("node {out} --ca ca/ca.pem {options}"));
