@@ -603,6 +603,15 @@ fn linked_directories_are_read_once() {
 }
 
 #[test]
+fn directory_for_minimised_scenarios_is_created() {
+    let dir = TempDir::new().unwrap();
+    fs::write(dir.path().join("planted.yaml"), FAILING_SCENARIO).unwrap();
+    let run = simulate(dir.path(), &["planted.yaml", "--shrink", "new/small"]);
+    let file = dir.path().join("new/small/planted-seed-1-shrunk.yaml");
+    assert!(file.exists(), "{}", run.stderr);
+}
+
+#[test]
 fn namesakes_are_minimised_into_separate_files() {
     let dir = TempDir::new().unwrap();
     for folder in ["a", "b"] {
