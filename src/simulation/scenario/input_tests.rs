@@ -76,6 +76,15 @@ fn ambiguous_values_name_the_cause() {
 }
 
 #[test]
+fn oversized_yaml_names_the_limit() {
+    let terms = format!("at: 1s, crash: [{}]", "n1, ".repeat(250_000));
+    assert_refused(&timeline(3, &terms, 1), "more than 250000 values and keys");
+    let nested = format!("{}1{}", "{a: ".repeat(70), "}".repeat(70));
+    let nested = format!("nodes: {{count: 1, config: {nested}}}");
+    assert_refused(&nested, "nesting is too deep (over 64 levels)");
+}
+
+#[test]
 fn limits_apply_to_the_whole_scenario() {
     let repeated = |fault: &str| format!("at: 1s, every: 1s, times: 90000, {fault}");
     let value = "x".repeat(8_000);

@@ -1,5 +1,6 @@
 //! Words the errors for a scenario's syntax and names, and suggests corrections.
 
+use serde_saphyr::budget::BudgetBreach;
 use serde_saphyr::{Error as YamlError, UserMessageFormatter};
 
 use super::error::ScenarioLineError;
@@ -44,6 +45,17 @@ pub(super) fn explain(error: &YamlError, text: &str, root: &str) -> ScenarioLine
         YamlError::MultipleDocuments { .. } => {
             "unexpected second document; give each scenario its own file".to_owned()
         }
+        YamlError::Budget {
+            breach: BudgetBreach::Nodes { nodes },
+            ..
+        } => format!(
+            "the scenario has more than {} values and keys; repeat a fault with `every` and `times`",
+            nodes - 1
+        ),
+        YamlError::Budget {
+            breach: BudgetBreach::Depth { depth },
+            ..
+        } => format!("nesting is too deep (over {} levels)", depth - 1),
         error => {
             let text = error.render_with_formatter(&UserMessageFormatter);
             let end = text.rfind(" at line ").unwrap_or(text.len());
