@@ -171,5 +171,13 @@ fn saved_minimised_scenario_fails_the_same_way() {
         assert!(output.contains("(TLS)"), "{output}");
         assert!(errors.contains("expect.eventually[0]"), "{errors}");
         assert!(errors.contains("within 20s"), "{errors}");
+
+        // The failure doesn't depend on the saved setting, so check separately that it is read.
+        let file = files.0.path().join("failing-seed-1-shrunk.yaml");
+        let edited = read_file(&file).replace("probeInterval: 2s", "probeInterval: soon");
+        fs::write(file, edited).unwrap();
+        let (code, _, errors) = run(&mut files.command(simulate));
+        assert_eq!(code, Some(2), "{errors}");
+        assert!(errors.contains("probeInterval"), "{errors}");
     }
 }
