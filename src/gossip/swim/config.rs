@@ -173,9 +173,9 @@ impl SwimConfig {
 
     /// Returns aggressive settings for tests that run on a single machine.
     ///
-    /// Crashes are detected in about 0.1 s and hung processes in 0.7 s, even in a two-node cluster.
-    /// In exchange, each member sends ten probes per second, and a process that pauses for half a
-    /// second may be declared dead.
+    /// Crashed and hung processes are normally detected within a second, even in a two-node
+    /// cluster. In exchange, each member sends ten probes per second, and a process that pauses for
+    /// half a second may be declared dead.
     #[must_use]
     pub const fn local() -> Self {
         Self {

@@ -7,8 +7,7 @@
 use super::docs_tests::scenarios;
 use super::{LoadedScenario, ScenarioCost, SimRunner, run};
 
-/// The event budget for a quick scenario, averaged over its seeds. Each event takes about 1 to 12
-/// µs in a release build.
+/// The event budget for a quick scenario, averaged over its seeds.
 const QUICK_MAX_EVENTS: u64 = 140_000;
 const SEEDS: u64 = 3;
 

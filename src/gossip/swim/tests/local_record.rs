@@ -70,7 +70,7 @@ fn ack_to_accusing_ping_carries_refutation() {
 }
 
 /// After a pause, a node works through a backlog of pings before it reaches the pings of a final
-/// check. This once caused a false death with seed 1 of the `pause-20-of-100` verdict.
+/// check. If only the first answer carried the refutation, the node could be declared dead.
 #[test]
 fn repeated_accusations_each_get_the_refutation() {
     let mut swim = swim_with_members(SwimConfig::lan(), &[record("a", 1, 0)]);
