@@ -11,8 +11,11 @@ use phalanx_gossip::member::{Generation, MemberId};
 
 /// Advances time to the healer's next turn, and returns the addresses that it dials.
 fn heal(node: &mut Membership) -> Vec<SocketAddr> {
-    node.context.now += Duration::from_secs(8);
-    node.run_to_quiescence();
+    // A single jump would look like a pause, during which no dial counts as silent.
+    for _ in 0..8 {
+        node.context.now += Duration::from_secs(1);
+        node.run_to_quiescence();
+    }
     outputs(node);
     let is_joining = node.outgoing.is_under_way();
     let steps = node
