@@ -35,7 +35,15 @@ pub(crate) struct SettingArgs {
 impl SettingArgs {
     /// Loads the settings from the file, the environment and these flags.
     pub(crate) fn load(&self, role: Role) -> Result<LoadedConfig, ConfigError> {
-        let environment = phalanx_config::environment();
+        self.load_from(role, phalanx_config::environment())
+    }
+
+    /// Like [`Self::load`], but with another process's environment.
+    pub(crate) fn load_from(
+        &self,
+        role: Role,
+        environment: impl Iterator<Item = (String, String)>,
+    ) -> Result<LoadedConfig, ConfigError> {
         phalanx_config::load_with_flags(
             role,
             self.config.as_deref(),
