@@ -48,6 +48,13 @@ fn main() {
     assert_eq!(outcome, "accepted");
     println!("{:<44}{baseline:>10.2?}", "ordinary chain");
 
+    let (time, outcome) = measure(&node, &longest(&root));
+    assert_eq!(outcome, "accepted");
+    println!(
+        "{:<44}{time:>10.2?}",
+        "5 CAs with 1,200 extensions each, accepted"
+    );
+
     for (name, mut chain) in [
         ("46 CAs sharing a key and the root's name", twins(46)),
         ("5 such CAs", twins(5)),
@@ -100,6 +107,18 @@ fn measure(node: &TlsContext, chain: &[CertificateDer<'_>]) -> (Duration, &'stat
         .expect("ROUNDS should be nonzero")
 }
 
+/// Builds the costliest chain that is accepted. Its CAs share a name, so that the verifier has to
+/// search for their order.
+fn longest(root: &Party) -> Chain {
+    let cas: Vec<_> = (0..5).map(|_| Party::padded_ca("root", 1200)).collect();
+    let issuers = cas.iter().skip(1).chain([root]);
+    let signed = cas.iter().zip(issuers).map(|(ca, by)| ca.signed_by(by));
+    let mut chain: Chain = signed.map(Into::into).collect();
+    chain.push(Party::leaf().signed_by(&cas[0]).into());
+    chain.reverse();
+    chain
+}
+
 /// Builds a chain in which every CA has validly signed every certificate, the worst case for a
 /// verifier that checks signatures from the leaf upwards.
 fn twins(count: usize) -> Chain {
@@ -121,11 +140,9 @@ enum Expired {
 /// The CAs can be arranged in any order, which is the worst case for a verifier that builds paths
 /// before checking signatures. An expired CA triggers a second attempt.
 fn namesakes(name: &str, count: usize, extensions: u64, expired: Expired) -> Chain {
-    let mut cas: Vec<_> = (0..count).map(|_| Party::ca(name)).collect();
-    for ca in &mut cas {
-        let extension = |id| CustomExtension::from_oid_content(&[1, 2, id], Vec::new());
-        ca.params.custom_extensions = (0..extensions).map(extension).collect();
-    }
+    let mut cas: Vec<_> = (0..count)
+        .map(|_| Party::padded_ca(name, extensions))
+        .collect();
     if expired == Expired::One {
         cas[4].params.not_after = date_time_ymd(2020, 1, 1);
     }
@@ -154,6 +171,13 @@ impl Party {
 
     fn ca(name: &str) -> Self {
         Self::new(name, IsCa::Ca(BasicConstraints::Unconstrained))
+    }
+
+    fn padded_ca(name: &str, extensions: u64) -> Self {
+        let mut ca = Self::ca(name);
+        let extension = |id| CustomExtension::from_oid_content(&[1, 2, id], Vec::new());
+        ca.params.custom_extensions = (0..extensions).map(extension).collect();
+        ca
     }
 
     fn leaf() -> Self {

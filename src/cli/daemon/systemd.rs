@@ -13,8 +13,6 @@ use std::{env, io, process};
 
 use tokio::time::{sleep, timeout};
 
-use phalanx_node::runtime::system::SystemRuntime;
-use phalanx_node::runtime::traits::NodeRuntime;
 use phalanx_node::{AdminHandle, Node};
 
 /// Limits the wait for a notification, so that a stalled systemd can't delay the leave.
@@ -67,23 +65,26 @@ fn watchdog_timeout() -> Option<Duration> {
     Some(Duration::from_micros(micros))
 }
 
-/// Sends a notification from another thread, since the call blocks if systemd isn't reading.
+/// Sends a notification, waiting for as long as systemd isn't reading.
 async fn notify(state: &'static str) {
     let Some(socket) = env::var_os("NOTIFY_SOCKET") else {
         return;
     };
-    let system: &dyn NodeRuntime = &SystemRuntime::default();
-    if let Err(error) = system.unblock(move || send(&socket, state)).await {
+    if let Err(error) = send(&socket, state).await {
         tracing::warn!(%error, "failed to notify systemd; NOTIFY_SOCKET may belong to another \
             service");
     }
 }
 
-fn send(socket: &OsStr, state: &str) -> io::Result<usize> {
+async fn send(socket: &OsStr, state: &str) -> io::Result<usize> {
     let address = match socket.as_encoded_bytes() {
         #[cfg(target_os = "linux")]
         [b'@', name @ ..] => SocketAddr::from_abstract_name(name)?,
         _ => SocketAddr::from_pathname(socket)?,
     };
-    UnixDatagram::unbound()?.send_to_addr(format!("{state}\n").as_bytes(), &address)
+    let socket = UnixDatagram::unbound()?;
+    socket.connect_addr(&address)?;
+    socket.set_nonblocking(true)?;
+    let socket = tokio::net::UnixDatagram::from_std(socket)?;
+    socket.send(format!("{state}\n").as_bytes()).await
 }

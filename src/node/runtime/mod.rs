@@ -4,6 +4,7 @@ pub(crate) mod clock;
 pub(crate) mod socket_options;
 pub mod system;
 pub mod traits;
+pub(crate) mod verify_queue;
 
 use std::net::SocketAddr;
 

@@ -13,7 +13,6 @@ use std::net::{IpAddr, SocketAddr};
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::Arc;
 use std::task::{Context, Poll};
-use std::thread;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
@@ -48,11 +47,15 @@ pub trait NodeRuntime: fmt::Debug + Send + Sync {
         None
     }
 
-    /// Runs blocking or CPU-heavy work, on another thread if possible.
+    /// Starts a thread for work that blocks on a file or a DNS lookup.
     ///
     /// The work may outlive the tokio runtime, so it must not ask AWS-LC for randomness, as signing
     /// does. AWS-LC aborts if a new thread does that while the process is exiting.
-    fn spawn_blocking(&self, work: Box<dyn FnOnce() + Send>);
+    ///
+    /// # Errors
+    ///
+    /// Returns an error if the thread can't be started, in which case `work` is dropped.
+    fn spawn_blocking(&self, work: Box<dyn FnOnce() + Send>) -> io::Result<()>;
 
     /// Resolves `host` to a non-empty list of addresses with the given port.
     ///
@@ -149,35 +152,40 @@ pub trait NodeControl: fmt::Debug + Send + Sync {
 }
 
 impl dyn NodeRuntime + '_ {
-    /// Runs blocking work and returns its result, or `None` if it panics.
-    pub(crate) async fn run_blocking<T: Send + 'static>(
+    /// Runs blocking work on a thread and returns its result, passing on any panic.
+    ///
+    /// # Errors
+    ///
+    /// Returns [`ThreadError`] if the thread can't be started.
+    pub async fn unblock<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> T + Send + 'static,
-    ) -> Option<T> {
-        self.catch_blocking(work).await.ok()
-    }
-
-    /// Runs blocking work for a caller that can't continue without the result, so any panic is
-    /// passed on.
-    pub async fn unblock<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> T {
-        let result = self.catch_blocking(work).await;
-        result.unwrap_or_else(|panic| resume_unwind(panic))
-    }
-
-    async fn catch_blocking<T: Send + 'static>(
-        &self,
-        work: impl FnOnce() -> T + Send + 'static,
-    ) -> thread::Result<T> {
+    ) -> Result<T, ThreadError> {
         let (sender, result) = oneshot::channel();
         let work = move || drop(sender.send(catch_unwind(AssertUnwindSafe(work))));
-        self.spawn_blocking(Box::new(work));
+        self.spawn_blocking(Box::new(work)).map_err(ThreadError)?;
         match result.await {
-            Ok(result) => result,
+            Ok(result) => Ok(result.unwrap_or_else(|panic| resume_unwind(panic))),
             // A runtime only discards work as it shuts down, and will drop the caller too.
             Err(_) => pending().await,
         }
     }
 }
+
+/// Error returned when the process can't start the thread that a file read or DNS lookup needs.
+#[derive(thiserror::Error)]
+#[error("failed to start a thread")]
+pub struct ThreadError(#[source] io::Error);
+
+impl ThreadError {
+    /// Suggests how to fix the problem.
+    #[must_use]
+    pub const fn remedy(&self) -> Option<&'static str> {
+        Some("raise the task limit (ulimit -u, TasksMax or pids.max)")
+    }
+}
+
+phalanx_common::debug_as_text! { ThreadError, remedy; }
 
 /// A bidirectional byte stream that can be moved to another task.
 pub trait AsyncStream: AsyncRead + AsyncWrite + Send + Unpin {}

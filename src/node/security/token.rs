@@ -8,7 +8,7 @@ use std::path::PathBuf;
 
 use zeroize::Zeroizing;
 
-use crate::runtime::traits::NodeRuntime;
+use crate::runtime::traits::{NodeRuntime, ThreadError};
 use phalanx_common::{check_encoding, decode_text};
 use phalanx_protocol::crypto::{TOKEN_LEN_MAX, Token};
 use phalanx_trust::Secret;
@@ -72,6 +72,9 @@ pub enum TokenLoadError {
         /// What is wrong with the token.
         source: Box<dyn Error + Send + Sync>,
     },
+    /// The process is at its thread limit, so the token file couldn't be read.
+    #[error(transparent)]
+    Thread(#[from] ThreadError),
     /// A reloaded token is only the beginning of an earlier one, which would be easier to guess.
     #[error("the token file was cut off in the middle of a token")]
     Truncated,
@@ -94,6 +97,7 @@ impl TokenLoadError {
                  resolved against the working directory"
             }
             Self::Unusable { .. } | Self::Weak { .. } => "generate one with `openssl rand -hex 32`",
+            Self::Thread(error) => return error.remedy(),
             Self::Truncated => "restore the whole token, or generate a different one",
         })
     }
@@ -110,8 +114,10 @@ impl TokenSource {
         name: &str,
         warnings: &mut Vec<String>,
     ) -> Result<Token, TokenLoadError> {
-        let source = self.clone();
-        let token = runtime.unblock(move || source.read()).await?;
+        let token = match self.clone() {
+            Self::Inline(_) => self.read()?,
+            file => runtime.unblock(move || file.read()).await??,
+        };
         if let Some(weakness) = token.expose().find_map(weakness) {
             warnings.push(format!(
                 "{name} is easy to guess: {weakness}; generate one with `openssl rand -hex 32`"

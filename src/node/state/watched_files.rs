@@ -4,12 +4,14 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
 use super::incidents::ReloadTarget;
 use super::shared::NodeState;
 use crate::error::ReloadError;
+use crate::runtime::traits::ThreadError;
 use phalanx_common::{Remedy, WithRemedy};
 use phalanx_protocol::Event;
 
@@ -24,7 +26,7 @@ impl NodeState {
         &self,
         target: ReloadTarget,
         read: impl FnOnce() -> T + Send + 'static,
-    ) -> T {
+    ) -> Result<T, ThreadError> {
         let mut read = pin!(self.clock.runtime.unblock(read));
         if let Ok(result) = timeout(READ_TIMEOUT, &mut read).await {
             return result;
@@ -70,32 +72,34 @@ impl NodeState {
         self: Arc<Self>,
         target: ReloadTarget,
         interval: Duration,
-        mut reload: impl FnMut() -> Result<bool, E> + Send + 'static,
+        reload: impl FnMut() -> Result<bool, E> + Send + 'static,
     ) -> impl Future<Output = ()> {
         // Subscribe now, so that a request isn't missed if it precedes the first poll.
         let mut requests = self.file_reloads.subscribe();
+        let reload = Arc::new(Mutex::new(reload));
         async move {
             loop {
                 // The requester waits until this is dropped.
                 let _request = timeout(interval, requests.recv()).await;
-                let result;
-                (result, reload) = self.read_files(target, || (reload(), reload)).await;
-                let outcome = result.as_ref().map(drop).map_err(|error| error as _);
-                let is_news = self.record_reload(target, outcome);
-                match result {
-                    Ok(has_changed) if has_changed || is_news => {
-                        tracing::info!("reloaded {target}");
+                let reload = Arc::clone(&reload);
+                match self.read_files(target, move || reload.lock()()).await {
+                    Ok(Ok(has_changed)) => {
+                        if self.record_reload(target, Ok(())) || has_changed {
+                            tracing::info!("reloaded {target}");
+                        }
                     }
-                    Err(error) if is_news => {
-                        let error = WithRemedy(&error);
-                        tracing::error!(
-                            %error,
-                            "failed to reload {target}; keeping the current one"
-                        );
-                    }
-                    _ => {}
+                    Ok(Err(error)) => self.report_failed_reload(target, &error),
+                    Err(error) => self.report_failed_reload(target, &error),
                 }
             }
+        }
+    }
+
+    /// Records a failed reload, and logs it unless it repeats the previous failure.
+    pub(crate) fn report_failed_reload(&self, target: ReloadTarget, error: &dyn Remedy) {
+        if self.record_reload(target, Err(error)) {
+            let error = WithRemedy(error);
+            tracing::error!(%error, "failed to reload {target}; keeping the current one");
         }
     }
 

@@ -8,12 +8,14 @@ use std::time::Duration;
 use phalanx::admin::{AdminConfig, AdminServer};
 use phalanx::options::TokenSource;
 use phalanx::simulation::for_each_seed;
+use phalanx::testing::wait_converged;
 use phalanx::{Node, StopReason};
 use phalanx_node::{AdminHandle, ProblemCode};
 use phalanx_test_support::seeds;
 use tokio::time::sleep;
 
 use super::faulty_runtime::{Fault, FaultyRuntime};
+use super::revocation::key_hash;
 use crate::support::{NodeFixture, node_tests, until, with_timeout};
 
 node_tests!(Simulated, [plaintext, tls]: invalid_token_fails_requested_reload);
@@ -74,6 +76,42 @@ fn hung_reads_are_reported_until_they_return() {
         runtime.inject(Fault::None);
         until(|| problems().is_empty()).await;
         node.reload_tls().await?;
+        Ok(())
+    });
+}
+
+#[test]
+fn node_keeps_running_at_thread_limit() {
+    for_each_seed(seeds([1]), async |network| {
+        let mut fixture = NodeFixture::tls();
+        fixture.network = Some(network);
+        fixture.issue("1");
+        let (token, [list, _]) = (write_token(&fixture), fixture.files("revoked"));
+        fs::write(&list, "# No keys yet.\n")?;
+        let runtime = FaultyRuntime::new(fixture.runtime("1"));
+        let with_token = |id| {
+            let token = Some(TokenSource::File(token.clone()));
+            fixture.builder(id).configure(|config| config.token = token)
+        };
+        let one = with_token("1").runtime(runtime.clone());
+        let one = one.configure(|config| config.tls.revoked_certificates = Some(list.clone()));
+        let one = one.start().await?;
+        let problems = || Vec::from_iter(one.diagnosis().problems.iter().map(|it| it.code));
+
+        runtime.inject(Fault::NoThreads);
+        fixture.issue("2");
+        let two = with_token("2").contact_point(one.addr()).start().await?;
+        wait_converged(&[&one, &two]).await;
+        let [chain, _] = fixture.files("2");
+        fs::write(&list, key_hash(&fs::read_to_string(chain)?))?;
+        until(|| problems() == [ProblemCode::ReloadFailed; 3]).await;
+        let error = format!("{:?}", one.reload_tls().await.unwrap_err());
+        assert!(error.contains("raise the task limit"), "{error}");
+        assert!(one.live().get("2").is_some());
+
+        runtime.inject(Fault::None);
+        until(|| one.live().get("2").is_none()).await;
+        until(|| !problems().contains(&ProblemCode::ReloadFailed)).await;
         Ok(())
     });
 }

@@ -1,4 +1,4 @@
-//! A runtime that delays a node's blocking work, makes its tasks panic or steps its wall clock.
+//! A runtime that delays or refuses a node's blocking work, makes its tasks panic or steps its wall clock.
 
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -19,6 +19,7 @@ use tokio::time::sleep;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Fault {
     None,
+    NoThreads,
     SlowWork(Duration),
     WorkPanics,
     AcceptPanics,
@@ -58,7 +59,7 @@ impl FaultyRuntime {
 type IoFuture<'a, T> = Pin<Box<dyn Future<Output = io::Result<T>> + Send + 'a>>;
 
 impl NodeRuntime for FaultyRuntime {
-    fn spawn_blocking(&self, work: Box<dyn FnOnce() + Send>) {
+    fn spawn_blocking(&self, work: Box<dyn FnOnce() + Send>) -> io::Result<()> {
         let fault = *self.fault.borrow();
         match fault {
             Fault::SlowWork(delay) => {
@@ -67,7 +68,9 @@ impl NodeRuntime for FaultyRuntime {
                     sleep(delay).await;
                     work();
                 });
+                Ok(())
             }
+            Fault::NoThreads => Err(io::ErrorKind::WouldBlock.into()),
             Fault::WorkPanics => panic!("injected panic"),
             _ => self.inner.spawn_blocking(work),
         }

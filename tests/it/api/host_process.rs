@@ -26,7 +26,8 @@ fn node_works_beside_full_blocking_pool() {
 /// limit. The test harness copes by running the test on the main thread.
 #[cfg(all(target_os = "linux", target_pointer_width = "64"))]
 #[test]
-fn node_works_without_spare_threads() {
+fn only_files_and_names_need_threads() {
+    use phalanx::options::TokenSource;
     use phalanx_test_support::{assert_child_passes, child_test, is_child_test};
 
     if !is_child_test() {
@@ -34,7 +35,22 @@ fn node_works_without_spare_threads() {
         return assert_child_passes(child_test(&[]).env("RUST_MIN_STACK", stack_len));
     }
     assert!(thread::Builder::new().spawn(|| ()).is_err());
-    runtime().block_on(with_timeout(join_and_revoke()));
+    runtime().block_on(with_timeout(async {
+        let fixture = NodeFixture::plaintext();
+        let (_one, _two) = fixture.pair().await;
+
+        let named = fixture.builder("3").bind("localhost:0");
+        let with_token = fixture.builder("3");
+        let with_token =
+            with_token.configure(|config| config.token = Some(TokenSource::File("token".into())));
+        let tls = NodeFixture::tls();
+        tls.issue("3");
+        for builder in [named, with_token, tls.builder("3")] {
+            let error = format!("{:?}", builder.start().await.unwrap_err());
+            assert!(error.contains("failed to start a thread"), "{error}");
+            assert!(error.contains("raise the task limit"), "{error}");
+        }
+    }));
 }
 
 #[test]
@@ -98,7 +114,7 @@ fn runtime() -> Runtime {
     runtime.unwrap()
 }
 
-/// Exercises each kind of blocking work: reading files, resolving a name and verifying identities.
+/// Exercises each kind of blocking work: reading files and resolving a name.
 async fn join_and_revoke() {
     let fixture = NodeFixture::tls();
     let [chain, _] = fixture.files("2");

@@ -3,15 +3,15 @@
 
 mod stream;
 mod tcp;
-mod threads;
 mod udp;
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs, UdpSocket};
+use std::thread;
 
 use futures_util::future::BoxFuture;
 
-use super::traits::{AsyncTcpListener, AsyncUdpSocket, BoxedTcpStream, NodeRuntime};
+use super::traits::{AsyncTcpListener, AsyncUdpSocket, BoxedTcpStream, NodeRuntime, ThreadError};
 use super::{SocketOptions, clock};
 use phalanx_common::Timestamp;
 use udp::SystemUdpSocket;
@@ -38,8 +38,11 @@ impl NodeRuntime for SystemRuntime {
         clock::entropy()
     }
 
-    fn spawn_blocking(&self, work: Box<dyn FnOnce() + Send>) {
-        threads::run(work);
+    /// Avoids tokio's blocking pool, which the application may have filled. A runtime also waits for
+    /// that pool when dropped, so a hung read or lookup there would keep the process from exiting.
+    fn spawn_blocking(&self, work: Box<dyn FnOnce() + Send>) -> io::Result<()> {
+        let thread = thread::Builder::new().name("phalanx-io".to_owned());
+        thread.spawn(work).map(drop)
     }
 
     fn resolve<'a>(
@@ -47,7 +50,7 @@ impl NodeRuntime for SystemRuntime {
         host: &'a str,
         port: u16,
     ) -> BoxFuture<'a, io::Result<Vec<SocketAddr>>> {
-        Box::pin(resolve(host, port))
+        Box::pin(resolve(self, host, port))
     }
 
     fn host_name(&self) -> Option<String> {
@@ -116,14 +119,13 @@ impl NodeRuntime for SystemRuntime {
 /// Only the system resolver knows how long a lookup may take: by default it waits 5 s for each
 /// silent name server before trying the next. A timeout of our own would discard answers from the
 /// later servers.
-async fn resolve(host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
+async fn resolve(runtime: &dyn NodeRuntime, host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
     if let Ok(ip) = host.parse::<IpAddr>() {
         return Ok(vec![SocketAddr::new(ip, port)]);
     }
     let host = host.to_owned();
-    let addrs: Vec<_> = threads::look_up(move || (host, port).to_socket_addrs())
-        .await?
-        .collect();
+    let lookup = runtime.unblock(move || (host, port).to_socket_addrs());
+    let addrs: Vec<_> = lookup.await.map_err(io::Error::other)??.collect();
     if addrs.is_empty() {
         Err(io::Error::new(
             io::ErrorKind::NotFound,
@@ -147,11 +149,44 @@ pub fn resource_limit_remedy(error: &io::Error) -> Option<&'static str> {
             Some("raise the system-wide open file limit (sysctl fs.file-max)")
         }
         _ if error.kind() == io::ErrorKind::OutOfMemory => Some("this machine is out of memory"),
-        _ => None,
+        _ => error.get_ref()?.downcast_ref::<ThreadError>()?.remedy(),
     }
 }
 
 /// Converts an IPv4-mapped address from a dual-stack socket back to plain IPv4.
 pub(crate) fn canonical(addr: SocketAddr) -> SocketAddr {
     SocketAddr::new(addr.ip().to_canonical(), addr.port())
+}
+
+/// These tests use the real clock, since they exercise operating system threads.
+#[cfg(test)]
+mod tests {
+    use std::sync::mpsc;
+    use std::time::Duration;
+
+    use tokio::runtime::Builder;
+    use tokio::sync::oneshot;
+
+    use super::*;
+
+    #[test]
+    fn runtime_drop_does_not_wait_for_hung_work() {
+        let runtime = Builder::new_current_thread().build().unwrap();
+        let (started, has_started) = oneshot::channel();
+        let (release, released) = mpsc::channel();
+        let hang = move || {
+            started.send(()).unwrap();
+            released.recv_timeout(Duration::from_secs(60))
+        };
+        runtime.spawn(async {
+            let system: &dyn NodeRuntime = &SystemRuntime::default();
+            system.unblock(hang).await
+        });
+        runtime.block_on(has_started).unwrap();
+        drop(runtime);
+        assert!(
+            release.send(()).is_ok(),
+            "dropping the runtime should not wait for the work"
+        );
+    }
 }
