@@ -108,7 +108,12 @@ fn every_state_condition_can_fail() {
         ("running: all", "", CRASH),
         ("seen: {who: n3, as: dead}", CRASH, ""),
         ("stopped: n3", CRASH, ""),
-        ("views: components", ISOLATE, "{at: 10s, pause: n3}"),
+        ("views: components", ISOLATE, HEAVY_LOSS),
+        (
+            "views: truth",
+            "{at: 10s, pause: n3}",
+            "{at: 10s, pause: n3, for: 50s}",
+        ),
         ("views: truth", CRASH, ISOLATE),
     ] {
         let entry = format!("within: 10s, of: 50s, {condition}");

@@ -83,7 +83,21 @@ impl ScenarioCase {
     /// report reads them from the transcript.
     #[must_use]
     pub fn fault_spans(&self) -> Vec<FaultSpan> {
-        self.plan.fault_spans.clone()
+        let duration = self.scenario.duration.0;
+        let faults = self.plan.planned_faults.iter();
+        let stalls = faults.filter(|fault| fault.stalls);
+        let stalls: BTreeSet<_> = stalls.map(|fault| (fault.from, &fault.text)).collect();
+        let mut spans = self.plan.fault_spans.clone();
+        for span in &mut spans {
+            // The plan stops at `duration`. If a recovery check follows, it ends pauses and
+            // slowdowns, but leaves the other node faults in place.
+            if span.to.is_none_or(|to| to > duration) {
+                let is_healed = self.scenario.expect.expects_convergence()
+                    && stalls.contains(&(span.from, &span.text));
+                span.to = is_healed.then_some(duration);
+            }
+        }
+        spans
     }
 }
 

@@ -84,8 +84,47 @@ fn default_duration_grows_only_for_minorities() {
 }
 
 #[test]
+fn default_expectation_accepts_endless_pause() {
+    for rest in [
+        "timeline: [{at: 10s, pause: n3}]",
+        "timeline: [{at: 10s, pause: n1}]",
+        "timeline: [{at: 10s, pause: not:n3}]",
+        "timeline: [{at: 10s, pause: n3, for: 1h}]\nduration: 70s",
+        "timeline: [{at: 10s, pause: n3}, {at: 12s, partition: [n1..n3, n3..n5]}]",
+    ] {
+        let text = format!("nodes: {{count: 5}}\n{rest}");
+        assert_eq!(failure_of(&text), None, "{rest}");
+    }
+}
+
+#[test]
+fn frozen_node_must_be_dropped() {
+    let text = "{duration: 11s, nodes: {count: 3}, timeline: [{at: 10s, pause: n3}]}";
+    let failure = failure_of(text).unwrap();
+    assert!(failure.message.contains("expected 2"), "{failure}");
+}
+
+#[test]
+fn ineffective_entry_stops_run_before_recovery_check() {
+    let text = "{nodes: {count: 3}, timeline: [{at: 5s, crash: n3}, {at: 10s, crash: n3}]}";
+    let case = parse(text).unwrap().case(1);
+    let mut runner = SimRunner::new(&case);
+    let failure = run(&case, &mut runner).failure.unwrap();
+    assert_eq!(runner.elapsed(), failure.at, "{failure}");
+}
+
+#[test]
+fn recovery_check_ends_pause_spans_but_not_crash_spans() {
+    let text = "{duration: 60s, nodes: {count: 4}, \
+                timeline: [{at: 5s, pause: n3}, {at: 5s, crash: n4, for: 58s}]}";
+    let spans = parse(text).unwrap().case(1).fault_spans();
+    let ends: Vec<_> = spans.iter().map(|span| span.to).collect();
+    assert_eq!(ends, [Some(Duration::from_secs(60)), None]);
+}
+
+#[test]
 fn default_expectation_points_out_endless_fault() {
-    let failure = failure_of("nodes: {count: 3}\ntimeline: [{at: 5s, pause: n3}]").unwrap();
+    let failure = failure_of("nodes: {count: 3}\ntimeline: [{at: 5s, link: {loss: 99%}}]").unwrap();
     assert_eq!(failure.rule.to_string(), "default expectation");
     assert!(
         failure.message.contains("timeline[0] never ends"),
@@ -552,7 +591,7 @@ fn scenario_fails_if_fault_or_expectation_has_no_effect() {
 fn scenario_expectation_fails_when_all_nodes_are_down() {
     let text = HALVES.replace(SPLIT, "at: 5s, crash: all");
     for (predicate, expected) in [
-        ("views: truth", "all nodes are down"),
+        ("views: truth", "all nodes are down or paused for good"),
         ("seen: {who: n1, as: alive}", "no running node can see n1"),
         ("metadata: {who: n1, key: a}", "no running node can see n1"),
     ] {

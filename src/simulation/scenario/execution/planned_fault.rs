@@ -20,7 +20,7 @@ pub(crate) struct PlannedFault {
     pub(crate) to: Option<Duration>,
     scope: Scope,
     /// Whether the fault keeps running processes from responding in time.
-    stalls: bool,
+    pub(crate) stalls: bool,
 }
 
 #[derive(Clone, Debug)]

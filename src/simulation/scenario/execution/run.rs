@@ -41,10 +41,11 @@ fn execute_plan(
         }
         evaluator.evaluate(now, runner)?;
         if now >= duration {
+            evaluator.check_ineffective_parts()?;
             if case.scenario.expect.expects_convergence() {
                 runner.heal(case.recovery_time)?;
             }
-            return evaluator.check_ineffective_parts();
+            return Ok(());
         }
         let next_step = steps.peek().map_or(Duration::MAX, |step| step.at);
         now = (now + check_interval(case.nodes_len()))
