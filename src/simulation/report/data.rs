@@ -4,12 +4,14 @@
 //! were added.
 
 use std::cmp::Reverse;
+use std::collections::HashMap;
 use std::time::Duration;
 
 use serde_json::{Value, json};
 
+use super::impact::millis;
 use super::timeline::ChartSeries;
-use super::{FaultSpan, HtmlReportMeta, micros, refused_joins, timeline_rows};
+use super::{FaultSpan, HtmlReportMeta, entries_until, micros, refused_joins, timeline_rows};
 use crate::model::nodes::NodeId;
 use crate::scenario::FailedRule;
 use crate::transcript::{FaultPhase, PacketOutcome, Transcript, TranscriptEntry};
@@ -22,17 +24,24 @@ const MESSAGES_MAX: usize = 200_000;
 /// The largest cluster whose lanes stay in node order.
 const UNSORTED_LANES_MAX: usize = 12;
 
+/// A transcript line's time, CSS class and text.
+type Line = (u64, &'static str, String);
+
 pub(super) fn data(transcript: &Transcript, meta: &HtmlReportMeta<'_>) -> Value {
     let end = run_length(transcript, meta);
+    let entries = entries_until(transcript, micros(end));
     // Faults that were planned for later never happened.
     let node_faults: Vec<_> = meta
         .fault_spans
         .iter()
-        .filter(|it| it.from <= end)
+        .filter(|it| it.from <= end.min(meta.duration))
         .collect();
     let series = ChartSeries::new(transcript, micros(end));
-    let (lines, total_lines) = lines(transcript, meta);
-    let (messages, total_messages) = messages(transcript);
+    let (lines, total_lines) = lines(transcript, entries, meta);
+    let (phrases, lines) = share_phrases(&lines);
+    let (messages, total_messages) = messages(transcript, entries);
+    let mut refusals = refused_joins(transcript);
+    refusals.retain(|it| it.at_ms <= millis(end));
     let mut data = json!({
         "title": escape_line(meta.title),
         "about": meta.description,
@@ -52,20 +61,23 @@ pub(super) fn data(transcript: &Transcript, meta: &HtmlReportMeta<'_>) -> Value 
         })),
         "nodes": transcript.names().collect::<Vec<_>>(),
         "tls": meta.tls.map(|tls| tls.to_string()),
-        "faults": fault_spans(transcript, &node_faults, end),
-        "impacts": timeline_rows(meta.impacts, &refused_joins(transcript)),
+        "faults": fault_spans(transcript, entries, &node_faults, end),
+        "impacts": timeline_rows(meta.impacts, &refusals),
         "activities": series.activities,
         "statuses": series.statuses,
         "views": meta.views,
         "shown_until": meta.shown_until.map(micros),
-        "lanes": series.lanes,
+        "has_index": meta.has_index,
+        "lanes": series.views.lanes,
         "lane_order": lane_order(transcript, &node_faults, &series),
-        "observers": series.observers,
-        "curve": series.convergence,
-        // Each entry is `[time, mark, text]`.
+        "observers": series.views.observers,
+        "curve": series.views.convergence,
+        "merge_window": series.views.merge_window,
+        "phrases": phrases,
+        // Each entry is `[time, mark, indices into the phrases]`.
         "entries": lines,
         "entries_total": total_lines,
-        // Each message is `[time, sender, recipient, kind, bytes, arrival time or null]`.
+        // Each message is `[time, sender, recipient, kind, bytes, arrival time or "lost" or "held"]`.
         "messages": messages,
         "messages_total": total_messages,
     });
@@ -74,12 +86,14 @@ pub(super) fn data(transcript: &Transcript, meta: &HtmlReportMeta<'_>) -> Value 
 }
 
 /// Returns when the run stopped. Expectations are checked periodically, so the transcript may
-/// continue briefly after a failure.
+/// continue briefly after a failure, but the report doesn't.
 fn run_length(transcript: &Transcript, meta: &HtmlReportMeta<'_>) -> Duration {
+    if let Some(failure) = meta.failure {
+        return failure.at;
+    }
     let last = transcript.entries().last();
     let last = last.map_or(Duration::ZERO, |entry| transcript.elapsed(entry.at()));
-    let verdict_at = meta.failure.map_or(meta.duration, |failure| failure.at);
-    verdict_at.max(meta.elapsed).max(last)
+    meta.duration.max(meta.elapsed).max(last)
 }
 
 /// Makes control characters visible, except for line breaks, so that they can't reorder the text.
@@ -112,9 +126,14 @@ fn expectations(meta: &HtmlReportMeta<'_>) -> Vec<Value> {
 
 /// Combines the transcript's network faults with `node_faults`. A fault that outlasted the run has
 /// no end time.
-fn fault_spans(transcript: &Transcript, node_faults: &[&FaultSpan], end: Duration) -> Vec<Value> {
+fn fault_spans(
+    transcript: &Transcript,
+    entries: &[TranscriptEntry],
+    node_faults: &[&FaultSpan],
+    end: Duration,
+) -> Vec<Value> {
     let mut spans = Vec::new();
-    for entry in transcript.entries() {
+    for entry in entries {
         let TranscriptEntry::Fault { at, fault, phase } = entry else {
             continue;
         };
@@ -173,8 +192,8 @@ fn lane_order(
         }
     }
     let has_died = |node: usize| {
-        let mut samples = series.lanes[node].iter();
-        samples.any(|(_, [_, _, dead, _])| 2 * dead > count)
+        let mut samples = series.views.lanes[node].steps().iter();
+        samples.any(|(_, [_, _, dead, ..])| 2 * *dead as usize > count)
     };
     order.sort_by_cached_key(|node| Reverse((has_died(*node), affected[*node])));
     order
@@ -184,9 +203,10 @@ fn lane_order(
 /// changes and log lines are dropped.
 fn lines(
     transcript: &Transcript,
+    entries: &[TranscriptEntry],
     meta: &HtmlReportMeta<'_>,
-) -> (Vec<(u64, &'static str, String)>, usize) {
-    let mut entries: Vec<&TranscriptEntry> = transcript.entries().iter().collect();
+) -> (Vec<Line>, usize) {
+    let mut entries: Vec<_> = entries.iter().collect();
     entries.retain(|entry| !matches!(entry, TranscriptEntry::Sent(_)));
     let total = entries.len();
     let mut surplus = total.saturating_sub(LINES_MAX);
@@ -207,25 +227,40 @@ fn lines(
             TranscriptEntry::Violation { .. } => "violation",
             _ => "",
         };
-        (at, mark, transcript.format_entry(entry))
+        (at, mark, transcript.describe_entry(entry))
     };
     let mut lines: Vec<_> = entries.into_iter().map(line).collect();
     // The transcript records invariant violations but not failed expectations.
     if let Some(failure) = meta.failure
         && lines.iter().all(|(_, mark, _)| *mark != "violation")
     {
-        let secs = failure.at.as_secs_f64();
-        let text = format!("{secs:>12.6} !! {}: {}", failure.rule, failure.message);
-        let at = micros(failure.at);
-        let index = lines.partition_point(|(other, ..)| *other <= at);
-        lines.insert(index, (at, "violation", text));
+        let text = format!("!! {}: {}", failure.rule, failure.message);
+        lines.push((micros(failure.at), "violation", text));
     }
     (lines, total)
 }
 
+/// Splits the lines at their punctuation and stores each distinct phrase once. View changes make up
+/// most of a large report, and this shrinks them to about a third.
+fn share_phrases(lines: &[Line]) -> (Vec<&str>, Vec<Value>) {
+    let mut phrases = Vec::new();
+    let mut indices = HashMap::new();
+    let mut rows = Vec::new();
+    for (at, mark, text) in lines {
+        let parts = text.split_inclusive([':', ',', '(']).map(|phrase| {
+            *indices.entry(phrase).or_insert_with(|| {
+                phrases.push(phrase);
+                phrases.len() - 1
+            })
+        });
+        rows.push(json!([at, mark, parts.collect::<Vec<_>>()]));
+    }
+    (phrases, rows)
+}
+
 /// Returns the most recent messages and the total number sent.
-fn messages(transcript: &Transcript) -> (Vec<Value>, usize) {
-    let sent = transcript.entries().iter().filter_map(|entry| match entry {
+fn messages(transcript: &Transcript, entries: &[TranscriptEntry]) -> (Vec<Value>, usize) {
+    let sent = entries.iter().filter_map(|entry| match entry {
         TranscriptEntry::Sent(sent) => Some(sent),
         _ => None,
     });
@@ -233,10 +268,10 @@ fn messages(transcript: &Transcript) -> (Vec<Value>, usize) {
     let rows = sent.skip(total.saturating_sub(MESSAGES_MAX)).map(|sent| {
         let at = transcript.elapsed(sent.at);
         let arrives = match sent.outcome {
-            PacketOutcome::Arrives(after) | PacketOutcome::ArrivesTwice(after, _) => {
-                Some(micros(at + after))
-            }
-            PacketOutcome::Lost | PacketOutcome::Held => None,
+            PacketOutcome::Arrives(after) => json!(micros(at + after)),
+            PacketOutcome::ArrivesTwice(one, other) => json!(micros(at + one.min(other))),
+            PacketOutcome::Lost => json!("lost"),
+            PacketOutcome::Held => json!("held"),
         };
         let from = sent.from.index();
         let to = sent.to.index();

@@ -19,25 +19,42 @@ pub struct IndexedRun {
     pub href: Option<String>,
 }
 
+/// A report that an earlier invocation left in the index's directory.
+#[derive(Clone, Debug)]
+pub struct EarlierReport {
+    /// The report's file name.
+    pub name: String,
+    /// The report's relative URL.
+    pub href: String,
+    /// Whether the report shows a failure.
+    pub has_failed: bool,
+}
+
 /// Renders an index of `runs`, in which each scenario's runs should be adjacent.
 #[must_use]
-pub fn index_page(runs: &[IndexedRun]) -> String {
+pub fn index_page(runs: &[IndexedRun], earlier: &[EarlierReport]) -> String {
     let (failed, passed): (Vec<_>, Vec<_>) = runs.iter().partition(|run| run.failure.is_some());
-    let (verdict, title) = match (failed.len(), runs.len()) {
-        (0, 1) => ("pass", "The run passed".to_owned()),
-        (_, 1) => ("fail", "The run failed".to_owned()),
-        (0, all) => ("pass", format!("All {all} runs passed")),
-        (failed, all) => ("fail", format!("{failed} of {all} runs failed")),
+    let title = match (failed.len(), runs.len()) {
+        (0, 1) => "The run passed".to_owned(),
+        (_, 1) => "The run failed".to_owned(),
+        (0, all) => format!("All {all} runs passed"),
+        (failed, all) => format!("{failed} of {all} runs failed"),
+    };
+    let earlier_failures = earlier.iter().filter(|it| it.has_failed).count();
+    let badge = match (failed.len(), earlier_failures) {
+        (0, 0) => r#"<p id="verdict" class="pass">PASS</p>"#,
+        // A green badge would seem to cover the whole directory.
+        (0, _) => "",
+        _ => r#"<p id="verdict" class="fail">FAIL</p>"#,
     };
     let body = [
-        format!(
-            r#"<p id="verdict" class="{verdict}">{}</p><h1>{title}</h1>"#,
-            verdict.to_uppercase()
-        ),
+        format!("{badge}<h1>{title}</h1>"),
+        earlier_notice(earlier.len(), earlier_failures),
         section("failed", "Failed", &failed, failed_seed),
         section("passed", "Passed", &passed, |run| {
             format!("<li>{}</li>", link(run))
         }),
+        earlier_section(earlier),
     ];
     include_str!("index.html")
         .replace("{title}", &title)
@@ -49,6 +66,43 @@ pub fn index_page(runs: &[IndexedRun]) -> String {
 #[must_use]
 pub fn is_index_page(contents: &[u8]) -> bool {
     String::from_utf8_lossy(contents).contains(r#"name="generator" content="phalanx simulate""#)
+}
+
+/// Returns whether a report shows a failure, given at least the start of its contents.
+#[must_use]
+pub fn is_failure_page(head: &str) -> bool {
+    head.contains("<title>FAIL: ")
+}
+
+fn earlier_notice(reports: usize, failures: usize) -> String {
+    let reports = match reports {
+        0 => return String::new(),
+        1 => "1 report from an earlier run".to_owned(),
+        _ => format!("{reports} reports from earlier runs"),
+    };
+    let failures = match failures {
+        0 => String::new(),
+        _ => format!(r#", with <b class="failed">{failures} failed</b>"#),
+    };
+    format!(r##"<p>This directory also holds <a href="#earlier">{reports}</a>{failures}.</p>"##)
+}
+
+fn earlier_section(reports: &[EarlierReport]) -> String {
+    if reports.is_empty() {
+        return String::new();
+    }
+    let (failed, others): (Vec<_>, Vec<_>) = reports.iter().partition(|it| it.has_failed);
+    let item = |report: &EarlierReport| {
+        let (href, name) = (escape(&report.href), escape(&report.name));
+        let verdict = report
+            .has_failed
+            .then_some(r#" <b class="failed">failed</b>"#);
+        let verdict = verdict.unwrap_or_default();
+        format!(r#"<li><a href="{href}">{name}</a>{verdict}</li>"#)
+    };
+    let items: Vec<_> = failed.into_iter().chain(others).map(item).collect();
+    let items = items.join("\n");
+    format!(r#"<section id="earlier"><h2>From earlier runs</h2><ul>{items}</ul></section>"#)
 }
 
 /// Lists `runs` by scenario, or returns nothing if there are none.

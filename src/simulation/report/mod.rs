@@ -15,6 +15,8 @@
 //! | `sweep` | the median and maximum of those times over many seeds |
 //! | `refusals` | refused joins, and their place among the faults |
 //! | `timeline` | the chart series: process states, lanes and convergence |
+//! | `views` | the running totals behind the lanes and the curve |
+//! | `series` | step functions, and merging their changes |
 //! | `data` | the JSON data embedded in the page |
 //! | `index` | the page that links to several reports |
 //! | `page.html`, `page.css`, `page.js` | the page itself |
@@ -23,17 +25,19 @@ mod data;
 mod impact;
 mod index;
 mod refusals;
+mod series;
 mod sweep;
 mod timeline;
+mod views;
 
 use std::time::Duration;
 
 use super::scenario::{ExpectationLine, FaultSpan, ScenarioFailure, TlsUsage};
-use super::transcript::Transcript;
+use super::transcript::{Transcript, TranscriptEntry};
 use data::data;
 pub use impact::{EarlyDetection, FaultImpact, fault_impacts};
 #[doc(hidden)]
-pub use index::{IndexedRun, index_page, is_index_page};
+pub use index::{EarlierReport, IndexedRun, index_page, is_failure_page, is_index_page};
 use phalanx_common::escape_line;
 pub use refusals::{RefusedJoins, TimelineRow, refused_joins, timeline_rows};
 #[doc(hidden)]
@@ -58,7 +62,8 @@ pub struct HtmlReportMeta<'a> {
     pub failure: Option<&'a ScenarioFailure>,
     /// How long the run was planned to last.
     pub duration: Duration,
-    /// How long the run really lasted, including any recovery check.
+    /// How long the run really lasted, including any recovery check. A failed run's report ends at
+    /// the failure instead.
     pub elapsed: Duration,
     /// Node faults to draw, in addition to the network faults recorded in the transcript.
     pub fault_spans: Vec<FaultSpan>,
@@ -71,6 +76,8 @@ pub struct HtmlReportMeta<'a> {
     /// If `None`, the page opens on the seconds around the failure. For a successful run, it opens
     /// on the whole run.
     pub shown_until: Option<Duration>,
+    /// Whether to link to an `index.html` in the same directory.
+    pub has_index: bool,
 }
 
 /// Renders a run as an HTML page.
@@ -79,11 +86,20 @@ pub fn page(transcript: &Transcript, meta: &HtmlReportMeta<'_>) -> String {
     // Escape `<`, since `</script>` would close the script element early and `<!--<script>` would
     // keep it open.
     let json = data(transcript, meta).to_string().replace('<', r"\u003c");
+    let verdict = meta.failure.map_or("PASS", |_| "FAIL");
+    let title = format!("{verdict}: {}, seed {}", meta.title, transcript.seed());
     include_str!("page.html")
-        .replace("{title}", &escape(meta.title))
+        .replace("{title}", &escape(&title))
         .replace("{style}", include_str!("page.css"))
         .replace("{script}", include_str!("page.js"))
         .replace("{data}", &json)
+}
+
+/// Returns the entries up to and including the microsecond `end`.
+fn entries_until(transcript: &Transcript, end: u64) -> &[TranscriptEntry] {
+    let entries = transcript.entries();
+    let len = entries.partition_point(|entry| micros(transcript.elapsed(entry.at())) <= end);
+    &entries[..len]
 }
 
 /// Converts to microseconds, the unit used by the page.
@@ -126,7 +142,7 @@ mod tests {
             ..HtmlReportMeta::default()
         };
         let page = page(halves().transcript(), &meta);
-        assert!(page.contains("<title>halves &lt;of four></title>"));
+        assert!(page.contains("<title>PASS: halves &lt;of four>, seed 3</title>"));
         assert_eq!(
             page.matches("</script>").count(),
             2,

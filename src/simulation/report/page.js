@@ -2,15 +2,21 @@
 const data = JSON.parse(document.getElementById("data").textContent);
 const byId = (id) => document.getElementById(id);
 const svgSpace = document.querySelector("svg").namespaceURI;
-const view = { from: 0, to: data.end, messages: false, node: null };
-const messagesDrawn = 3000, linesShown = 500, spanMin = 10_000, right = 12, curveHeight = 70, letterWidth = 7;
+/* Everything that the reader can change. It is mirrored in the URL fragment. */
+const view = {};
+const messagesDrawn = 3000, linesShown = 500, impactsShown = 8, spanMin = 10_000, right = 12, curveHeight = 70, letterWidth = 7;
 const states = ["alive", "suspect", "dead", "left", "unknown"];
+/* Where brief states share a pixel, the worst one is painted last. */
+const paintOrder = ["alive", "unknown", "left", "suspect", "dead"];
 /* In a small cluster, each lane has a row per observer, below a strip that shows whether the node is running. */
 const showsObservers = data.observers.length > 1, rowHeight = 14, activityHeight = 6, laneGap = 8;
 /* Each kind of status that nodes report about themselves gets a strip under every lane. */
 const statuses = Object.entries(data.statuses), statusHeight = showsObservers ? rowHeight : 7;
 /* The failure's label takes a row above the axis. */
 const axisTop = data.failure ? 22 : 0;
+
+const entries = data.entries.map(([at, kind, parts]) =>
+  [at, kind, `${(at / 1e6).toFixed(6).padStart(12)} ${parts.map((part) => data.phrases[part]).join("")}`]);
 
 /* Number the rows. Faults that share a row are drawn side by side. */
 const rows = [...new Set(data.faults.map((fault) => fault.row))];
@@ -32,7 +38,7 @@ function make(parent, tag, attributes = {}, text = null) {
   return element;
 }
 
-const seconds = (micros) => `${Number((micros / 1e6).toFixed(3))} s`;
+const seconds = (micros, digits = 3) => `${Number((micros / 1e6).toFixed(digits))} s`;
 const nameOf = (node) => data.nodes[node];
 const describeStatus = (kind, value) => `${kind}: ${value.replaceAll("_", " ")}`;
 const lettersIn = (pixels) => Math.floor(pixels / letterWidth);
@@ -54,7 +60,8 @@ function header() {
   const verdict = byId("verdict");
   verdict.textContent = data.failure ? "FAIL" : "PASS";
   verdict.className = data.failure ? "fail" : "pass";
-  byId("title").textContent = data.title;
+  byId("title").textContent = `${data.title}, seed ${data.seed}`;
+  byId("index").hidden = !data.has_index;
   byId("about").textContent = data.about;
   byId("about").hidden = !data.about;
   if (data.failure) {
@@ -63,7 +70,6 @@ function header() {
       `${data.failure.rule}, after ${seconds(data.failure.at)}${where}: ${data.failure.message}`;
     byId("broken").hidden = false;
     byId("failure").hidden = false;
-    byId("transcript").open = true;
   }
   const facts = byId("facts");
   const fact = (term, text, tag = null) => {
@@ -72,12 +78,14 @@ function header() {
     if (tag) make(value, tag, {}, text);
     return value;
   };
-  const impacts = data.impacts.length ? make(fact("Timeline", null), "ol", { id: "impacts", tabindex: 0, "aria-label": "Timeline" }) : null;
-  for (const { start, cause, effect } of data.impacts) {
-    const item = make(impacts, "li");
-    make(item, "span", { class: "start" }, start);
-    make(item, "b", {}, cause);
-    make(item, "span", { class: "effect" }, effect);
+  if (data.impacts.length) {
+    const timeline = fact("Timeline", null), rest = data.impacts.slice(impactsShown);
+    listImpacts(timeline, data.impacts.slice(0, impactsShown));
+    if (rest.length) {
+      const more = make(timeline, "details", { id: "more-impacts" });
+      make(more, "summary", {}, `${rest.length} more`);
+      listImpacts(more, rest);
+    }
   }
   /* A failure aborts the run, leaving the remaining expectations undecided. */
   const expected = data.expectations.length ? make(fact("Expected", null), "ul", { id: "expected" }) : null;
@@ -89,11 +97,20 @@ function header() {
     make(expected.parentNode, "small", {}, "A dash marks what had not failed yet when the run stopped.");
   }
   if (data.views.length) fact("Views", data.views.join("\n"));
-  fact("Seed", data.seed);
   if (data.replay) fact("Replay", data.replay, "code");
   fact("Trace hash", data.trace_hash, "code");
   fact("Nodes", data.nodes.length + (data.tls ? ` (${data.tls})` : ""));
   fact("Duration", duration());
+}
+
+function listImpacts(parent, impacts) {
+  const list = make(parent, "ol", { class: "impacts" });
+  for (const { start, cause, effect } of impacts) {
+    const item = make(list, "li");
+    make(item, "span", { class: "start" }, start);
+    make(item, "b", {}, cause);
+    make(item, "span", { class: "effect" }, effect);
+  }
 }
 
 function duration() {
@@ -117,8 +134,12 @@ function legend() {
   }
   byId("guide").textContent = "Each lane shows how the other nodes see this node" +
     (showsObservers ? ", one row per observer." : ". Mixed colours mean they disagree.") +
-    (statuses.length ? ` Below that is its own view of its ${statuses.map(([kind]) => kind).join(" and ")}.` : "") +
-    " Select a name to filter the transcript, or drag to zoom in.";
+    (statuses.length ? ` Below that is its own view of its ${statuses.map(([kind]) => kind).join(" and ")}.` : "");
+  if (data.merge_window) {
+    byId("merged").hidden = false;
+    byId("merged").textContent = `To limit this page's size, the lanes and the curve merge changes up to ${seconds(data.merge_window)} ` +
+      "apart and show the worst state among them.";
+  }
 }
 
 /* Computes the chart geometry for the current window size. One unit is always one CSS pixel. */
@@ -159,6 +180,9 @@ function draw() {
   listen(svg, geometry);
   svg.querySelector(`[data-node="${focused}"]`)?.focus({ preventScroll: true });
   byId("window").textContent = `${seconds(view.from)} – ${seconds(view.to)}`;
+  byId("messages").checked = view.messages;
+  byId("filter").value = view.search;
+  byId("transcript").open = view.transcript;
   list();
 }
 
@@ -202,11 +226,17 @@ function drawCurve(svg, geometry) {
     make(svg, "line", { class: "axis", x1: left, x2: geometry.width - right, y1: y(share), y2: y(share) });
     make(svg, "text", { class: "dim", x: left - 4, y: y(share) + 4, "text-anchor": "end" }, `${100 * share} %`);
   }
-  let path = `M${left},${y(valueAt(data.curve, view.from)[1])}`;
-  for (const [at, share] of data.curve) {
-    if (at > view.from && at <= view.to) path += `H${geometry.x(at)}V${y(share)}`;
-  }
-  make(svg, "path", { class: "curve", d: `${path}H${geometry.width - right}` });
+  /* The curve has a gap while no node is running. */
+  let path = "", isDrawing = false;
+  const stepTo = (x, perMille) => {
+    if (isDrawing) path += `H${x}`;
+    if (perMille !== null) path += `${isDrawing ? "V" : `M${x},`}${y(perMille / 1000)}`;
+    isDrawing = perMille !== null;
+  };
+  stepTo(left, valueAt(data.curve, view.from)[1]);
+  for (const [at, perMille] of data.curve) if (at > view.from && at <= view.to) stepTo(geometry.x(at), perMille);
+  stepTo(geometry.x(view.to), null);
+  make(svg, "path", { class: "curve", d: path });
 }
 
 function drawLane(svg, geometry, node) {
@@ -240,27 +270,26 @@ function drawObserverRows(svg, geometry, node, top) {
   data.observers[node].forEach((steps, observer) => {
     if (observer === node) return;
     drawRowLabel(svg, geometry, "observer", y, `by ${geometry.label(observer)}`);
-    eachSpan(geometry, steps, (x, width, [, state]) => { paths[state] += `M${x},${y}h${width}v${rowHeight - 1}H${x}z`; });
+    eachSpan(geometry, steps, (x, width, [, state]) => { paths[state ?? "unknown"] += `M${x},${y}h${width}v${rowHeight - 1}H${x}z`; });
     y += rowHeight;
   });
-  for (const state of states) if (paths[state]) make(svg, "path", { class: state, d: paths[state] });
+  for (const state of paintOrder) if (paths[state]) make(svg, "path", { class: state, d: paths[state] });
 }
 
 /* Divides a lane's height by how many observers see the node in each state. */
 function drawStackedStates(svg, geometry, node, top) {
   const paths = Object.fromEntries(states.map((state) => [state, ""]));
-  eachSpan(geometry, data.lanes[node], (x, width, [at, seen]) => {
-    const known = seen.reduce((sum, count) => sum + count, 0);
-    const observers = Math.max(known, observersAt(Math.max(at, view.from), node));
+  eachSpan(geometry, data.lanes[node], (x, width, [, seen]) => {
+    const observers = seen.reduce((sum, count) => sum + count, 0);
     let y = top;
-    [...seen, observers - known].forEach((count, state) => {
+    seen.forEach((count, state) => {
       if (!count) return;
       const part = geometry.body * count / observers;
       paths[states[state]] += `M${x},${y}h${width}v${part}H${x}z`;
       y += part;
     });
   });
-  for (const state of states) if (paths[state]) make(svg, "path", { class: state, d: paths[state] });
+  for (const state of paintOrder) if (paths[state]) make(svg, "path", { class: state, d: paths[state] });
 }
 
 function drawStatus(svg, geometry, node, kind, steps, y) {
@@ -270,12 +299,6 @@ function drawStatus(svg, geometry, node, kind, steps, y) {
   eachSpan(geometry, steps, (x, width, [, value]) => { if (value) strip(value, x, width); });
   /* A paused node can't report anything, so its last status doesn't carry on. */
   eachSpan(geometry, data.activities[node], (x, width, [, activity]) => { if (activity === "paused") strip(activity, x, width); });
-}
-
-/* Counts the running nodes other than `node`. */
-function observersAt(at, node) {
-  return data.activities.reduce((sum, steps, other) =>
-    sum + (other !== node && valueAt(steps, at)[1] !== "down" ? 1 : 0), 0);
 }
 
 /* Calls `take` with the position and width of each visible step. A step that began just as the run
@@ -321,12 +344,19 @@ function drawMessages(svg, geometry) {
   count.textContent = `${inView.length} messages in view${earlier}`;
   const y = (node) => geometry.top(node) + .4 * geometry.lane;
   for (const [at, from, to, kind, length, arrives] of inView) {
-    const isLost = arrives === null, end = isLost ? at + (view.to - view.from) / 100 : arrives;
-    const line = make(svg, "line", { class: isLost ? "message lost" : "message", x1: geometry.x(at), y1: y(from),
-      x2: geometry.x(end), y2: isLost ? (y(from) + y(to)) / 2 : y(to) });
-    make(line, "title", {}, `${kind}, ${length} bytes, ${nameOf(from)} to ${nameOf(to)}` +
-      `, sent at ${seconds(at)}${isLost ? ", did not arrive" : `, arrived at ${seconds(arrives)}`}`);
+    /* An undelivered message is a stub that ends halfway. No line extends beyond the visible range. */
+    const isStub = typeof arrives === "string", end = isStub ? at + (view.to - view.from) / 100 : arrives;
+    const progress = (isStub ? .5 : 1) * (end > view.to ? (view.to - at) / (end - at) : 1);
+    const line = make(svg, "line", { class: isStub ? "message lost" : "message", x1: geometry.x(at), y1: y(from),
+      x2: geometry.x(Math.min(end, view.to)), y2: y(from) + progress * (y(to) - y(from)) });
+    make(line, "title", {}, `${kind}, ${length} bytes, ${nameOf(from)} to ${nameOf(to)}, sent at ${seconds(at, 6)}, ${fate(arrives)}`);
   }
+}
+
+function fate(arrives) {
+  if (arrives === "lost") return "lost";
+  if (arrives === "held") return "held up on a blocked path";
+  return arrives > data.end ? "still in flight when the run stopped" : `arrived at ${seconds(arrives, 6)}`;
 }
 
 /* Drag to zoom in, hover or tap to show details, and click in the margin to choose a node. */
@@ -365,17 +395,20 @@ function listen(svg, geometry) {
 }
 
 function choose(node) {
-  view.node = view.node === node ? null : node;
-  byId("transcript").open = true;
-  draw();
+  go({ node: view.node === node ? null : node, transcript: true });
 }
 
-function point(at, node) {
-  let text = `${seconds(at)}: ${(100 * valueAt(data.curve, at)[1]).toFixed(1)} % of views are correct`;
+function point(near, node) {
+  /* Round first, so that the text is true of the very time that it names. */
+  const unit = view.to - view.from > 1e6 ? 1000 : 1;
+  const at = Math.min(view.to, Math.max(view.from, Math.round(near / unit) * unit));
+  const [, perMille] = valueAt(data.curve, at);
+  let text = `${seconds(at, 6)}: ${perMille === null ? "no node is running" : `${perMille / 10} % of views are correct`}`;
   if (node !== undefined) {
-    const [, [alive, suspect, dead, gone]] = valueAt(data.lanes[node], at);
+    const [, [alive, suspect, dead, gone, unknown]] = valueAt(data.lanes[node], at);
     const activity = { up: "running", down: "not running", paused: "paused" }[valueAt(data.activities[node], at)[1]];
     text += `; ${nameOf(node)} is ${activity}, seen as alive by ${alive}, suspect by ${suspect}, dead by ${dead} and left by ${gone}`;
+    if (unknown) text += `, and unknown to ${unknown}`;
     for (const [kind, nodes] of activity === "running" ? statuses : []) {
       const [, value] = valueAt(nodes[node], at);
       if (value) text += `; ${describeStatus(kind, value)}`;
@@ -385,10 +418,10 @@ function point(at, node) {
 }
 
 function list() {
-  const word = byId("filter").value.trim().toLowerCase();
+  const word = view.search.trim().toLowerCase();
   const name = view.node === null ? null : nameOf(view.node);
   const isAbout = (line) => name === null || line.split(/[^\w.-]+/).includes(name);
-  const lines = data.entries.filter(([at, , line]) => at >= view.from && at <= view.to &&
+  const lines = entries.filter(([at, , line]) => at >= view.from && at <= view.to &&
     (!word || line.toLowerCase().includes(word)) && isAbout(line));
   /* Keep the lines that led up to the failure. */
   const showsLast = data.failure && data.failure.at >= view.from && data.failure.at <= view.to;
@@ -401,13 +434,15 @@ function list() {
   for (const [, kind, line] of shown) make(byId("entries"), "li", { class: kind }, line);
 }
 
-/* Zooms to the range between two times, clamped to the run. */
-function show(one, other) {
-  const span = Math.min(data.end, Math.max(spanMin, Math.round(Math.abs(other - one))));
-  view.from = Math.max(0, Math.min(Math.round(Math.min(one, other)), data.end - span));
-  view.to = view.from + span;
-  draw();
+/* Returns the range between two times, clamped to the run. */
+function range(one, other) {
+  const [first, last] = [Math.min(one, other), Math.max(one, other)].map(Math.round);
+  const span = Math.min(data.end, Math.max(spanMin, last - first));
+  const from = Math.max(0, Math.min(first, data.end - span));
+  return { from, to: from + span };
 }
+
+function show(one, other) { go(range(one, other)); }
 
 function showAll() { show(0, data.end); }
 
@@ -421,10 +456,10 @@ function move(share) {
   show(view.from + by, view.to + by);
 }
 
-function aroundFailure() { show(data.failure.at - 5e6, Math.min(data.end, data.failure.at + 1e6)); }
+function aroundFailure() { return range(data.failure.at - 5e6, data.end); }
 
 const actions = {
-  all: showAll, failure: aroundFailure,
+  all: showAll, failure: () => go(aroundFailure()),
   closer: () => zoom(.5), farther: () => zoom(2), earlier: () => move(-.5), later: () => move(.5),
 };
 for (const [id, action] of Object.entries(actions)) byId(id).addEventListener("click", action);
@@ -438,27 +473,70 @@ document.addEventListener("keydown", (event) => {
 byId("chart").addEventListener("focusin", ({ target }) => {
   if (target.dataset.node) point(view.to, Number(target.dataset.node));
 });
-byId("messages").addEventListener("change", (event) => { view.messages = event.target.checked; draw(); });
-byId("filter").addEventListener("input", list);
+byId("messages").addEventListener("change", ({ target }) => go({ messages: target.checked }));
+/* Searching and folding the transcript are too minor to get history entries of their own. */
+byId("filter").addEventListener("input", ({ target }) => {
+  view.search = target.value;
+  list();
+  history.replaceState(null, "", address());
+});
+byId("transcript").addEventListener("toggle", ({ target }) => {
+  view.transcript = target.open;
+  history.replaceState(null, "", address());
+});
 /* Phones change the window's height while scrolling, and a scroll bar changes only the chart's width. */
 new ResizeObserver(() => {
   if (byId("chart").clientWidth !== Number(byId("chart").firstChild.getAttribute("width"))) requestAnimationFrame(draw);
 }).observe(byId("chart"));
 
-/* The URL fragment can select a time range and turn on messages, as in #from=1.5&to=2&messages. */
-function applyUrlHash() {
-  const wanted = new URLSearchParams(location.hash.slice(1));
-  view.messages = byId("messages").checked = wanted.has("messages");
-  const [from, to] = ["from", "to"].map((name) => Math.min(data.end, Math.max(0, 1e6 * parseFloat(wanted.get(name)))));
-  if (Number.isNaN(from) && Number.isNaN(to)) draw();
-  else show(Number.isNaN(from) ? 0 : from, Number.isNaN(to) ? data.end : to);
+const opening = data.shown_until !== null ? range(0, data.shown_until) : data.failure ? aroundFailure() : range(0, data.end);
+const opensTranscript = data.failure !== null;
+
+/* Changes the view, and lets the browser's Back button undo the change. */
+function go(changes) {
+  Object.assign(view, changes);
+  draw();
+  if (address() !== location.href) history.pushState(null, "", address());
 }
-window.addEventListener("hashchange", applyUrlHash);
+
+/* Returns the URL of the current view, as in #from=1.5&to=2&messages&node=n3. Defaults are left out. */
+function address() {
+  const url = new URL(location.href);
+  url.hash = [
+    (view.from !== opening.from || view.to !== opening.to) && `from=${view.from / 1e6}&to=${view.to / 1e6}`,
+    view.messages && "messages",
+    view.node !== null && `node=${encodeURIComponent(nameOf(view.node))}`,
+    view.search && new URLSearchParams({ search: view.search }),
+    view.transcript !== opensTranscript && `transcript=${view.transcript ? "open" : "closed"}`,
+  ].filter(Boolean).join("&");
+  return url.href;
+}
+
+/* Parses seconds (`90`) or a duration with units (`1m30s`) into microseconds. Returns null if invalid. */
+function parseTime(text) {
+  const units = { us: 1, ms: 1e3, s: 1e6, "": 1e6, m: 60e6, h: 3600e6, d: 86_400e6 };
+  const parts = [...(text ?? "").matchAll(/(\d*\.?\d+) *(us|ms|s|m|h|d|$) */g)];
+  if (!parts.length || parts.map(([part]) => part).join("") !== text) return null;
+  return Math.min(data.end, parts.reduce((sum, [, number, unit]) => sum + number * units[unit], 0));
+}
+
+/* Shows the view that the URL asks for, then corrects the URL if any of it was invalid or out of range. */
+function followAddress() {
+  const wanted = new URLSearchParams(location.hash.slice(1));
+  const [from, to] = ["from", "to"].map((name) => parseTime(wanted.get(name)));
+  const node = data.nodes.indexOf(wanted.get("node"));
+  Object.assign(view, from === null && to === null ? opening : range(from ?? 0, to ?? data.end), {
+    messages: wanted.has("messages"),
+    node: node < 0 ? null : node,
+    search: wanted.get("search") ?? "",
+    transcript: wanted.has("transcript") ? wanted.get("transcript") === "open" : opensTranscript,
+  });
+  draw();
+  history.replaceState(null, "", address());
+}
+window.addEventListener("hashchange", followAddress);
 
 header();
 legend();
-if (data.shown_until !== null) show(0, data.shown_until);
-else if (data.failure) aroundFailure();
-else draw();
-if (location.hash) applyUrlHash();
+followAddress();
 document.documentElement.dataset.drawn = "yes";

@@ -96,6 +96,20 @@ impl BrowserPage {
         self.command("url", &json!({ "url": url }));
     }
 
+    /// Presses the browser's Back button.
+    pub(crate) fn go_back(&self) {
+        self.command("back", &json!({}));
+    }
+
+    pub(crate) fn reload(&self) {
+        self.command("refresh", &json!({}));
+    }
+
+    /// Returns the URL in the address bar.
+    pub(crate) fn address(&self) -> String {
+        self.get("url").as_str().unwrap().to_owned()
+    }
+
     /// Runs a script in every page loaded from now on, before the page's own scripts.
     pub(crate) fn run_on_load(&self, script: &str) {
         let params = json!({ "source": script });

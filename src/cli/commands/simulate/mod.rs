@@ -126,7 +126,12 @@ pub(crate) fn run(args: &SimulateArgs) -> CommandResult {
         let text = escape_line(&format!("--report {}: {error}", dir.display()));
         return Err(CommandError::usage(text));
     }
-    let jobs = seed_sweep::plan_jobs(&scenarios, &overrides, args);
+    let mut jobs = seed_sweep::plan_jobs(&scenarios, &overrides, args);
+    if let Some(dir) = &args.report
+        && pages::prepare_index(dir, jobs.len())
+    {
+        jobs.iter_mut().for_each(|job| job.has_index = true);
+    }
     let mut reporter = SeedSweepReporter::new(args, &jobs);
     seed_sweep::run_all(&jobs, args, |job, result| reporter.record(job, &result));
     reporter.finish(&jobs)

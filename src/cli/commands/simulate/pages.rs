@@ -14,15 +14,20 @@ use crate::term::output::{print_stderr, print_warning};
 use phalanx_common::needs_escaping;
 use phalanx_gossip::wire::hash::short_hash;
 use phalanx_simulation::report::{
-    FaultImpact, HtmlReportMeta, IndexedRun, index_page, is_index_page, page,
+    EarlierReport, FaultImpact, HtmlReportMeta, IndexedRun, index_page, is_failure_page,
+    is_index_page, page,
 };
 use phalanx_simulation::scenario::{RunOutcome, ScenarioCase, SimRunner};
 
 /// Leaves room for a number, the seed and a suffix in a file name of 255 bytes.
 const STEM_LEN_MAX: usize = 200;
 
-/// A report's [`source_tag`] lies within this many bytes of its start.
+/// A report's [`source_tag`] and verdict lie within this many bytes of its start.
 const HEAD_LEN: u64 = 512;
+
+const SOURCE_TAG_START: &str = r#"<meta name="scenario-file""#;
+
+const INDEX_NAME: &str = "index.html";
 
 const RESERVED_IN_URLS: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_');
 
@@ -40,20 +45,8 @@ impl PageNames {
     /// Takes account of the reports that are already in `directory`.
     pub(super) fn in_directory(directory: &Path) -> Self {
         let mut names = Self::default();
-        for entry in fs::read_dir(directory).into_iter().flatten().flatten() {
-            let name = entry.file_name().to_string_lossy().to_lowercase();
-            if let Some((stem, seed)) = name
-                .strip_suffix(".html")
-                .and_then(|it| it.rsplit_once('-'))
-                && seed.parse::<u64>().is_ok()
-                && entry.path().is_file()
-            {
-                names
-                    .existing
-                    .entry(stem.to_owned())
-                    .or_default()
-                    .push(entry.path());
-            }
+        for (stem, page) in pages_in(directory) {
+            names.existing.entry(stem).or_default().push(page);
         }
         names
     }
@@ -70,7 +63,7 @@ impl PageNames {
         let is_free = |name: &String| {
             let key = name.to_lowercase();
             let mut pages = self.existing.get(&key).into_iter().flatten();
-            !self.claimed.contains(&key) && pages.all(|page| has_tag(page, &tag))
+            !self.claimed.contains(&key) && pages.all(|page| read_head(page).contains(&tag))
         };
         let numbered = (2_usize..).map(|number| format!("{stem}~{number}"));
         let name = iter::once(stem.clone())
@@ -82,18 +75,59 @@ impl PageNames {
     }
 }
 
+/// Lists the files in `directory` that are named like reports, each with its lowercase stem.
+fn pages_in(directory: &Path) -> impl Iterator<Item = (String, PathBuf)> {
+    let entries = fs::read_dir(directory).into_iter().flatten().flatten();
+    entries.filter_map(|entry| {
+        let name = entry.file_name().to_string_lossy().to_lowercase();
+        let (stem, seed) = name.strip_suffix(".html")?.rsplit_once('-')?;
+        let is_page = seed.parse::<u64>().is_ok() && entry.path().is_file();
+        is_page.then(|| (stem.to_owned(), entry.path()))
+    })
+}
+
 /// Returns the HTML element that ties a report to its scenario file. Reports get shared, so it
 /// only contains a hash of the path.
 fn source_tag(scenario: &Path) -> String {
     let path = fs::canonicalize(scenario).unwrap_or_else(|_| scenario.to_owned());
     let hash = short_hash(path.as_os_str().as_encoded_bytes());
-    format!(r#"<meta name="scenario-file" content="{hash:016x}">"#)
+    format!(r#"{SOURCE_TAG_START} content="{hash:016x}">"#)
 }
 
-fn has_tag(page: &Path, tag: &str) -> bool {
+/// Returns the start of a page, or nothing if it can't be read.
+fn read_head(page: &Path) -> String {
     let mut head = Vec::new();
-    let read = File::open(page).and_then(|file| file.take(HEAD_LEN).read_to_end(&mut head));
-    read.is_ok() && String::from_utf8_lossy(&head).contains(tag)
+    let _ = File::open(page).and_then(|file| file.take(HEAD_LEN).read_to_end(&mut head));
+    String::from_utf8_lossy(&head).into_owned()
+}
+
+fn link_to(page: &Path) -> String {
+    let name = page.file_name().unwrap_or_default().to_string_lossy();
+    utf8_percent_encode(&name, RESERVED_IN_URLS).to_string()
+}
+
+/// Decides whether the reports of this many `runs` get an index.
+///
+/// An earlier index is always replaced, even for a single run. It is removed immediately, since it
+/// would contradict the new reports if the sweep were interrupted.
+pub(super) fn prepare_index(directory: &Path, runs: usize) -> bool {
+    let file = directory.join(INDEX_NAME);
+    match fs::read(&file).map(|contents| is_index_page(&contents)) {
+        Ok(true) => {
+            // If this fails, so will writing the new index, which reports the error.
+            let _ = fs::remove_file(&file);
+            true
+        }
+        Ok(false) if runs > 1 => {
+            print_warning(format!(
+                "not overwriting {}, which isn't an index of reports; give --report a directory \
+                 of its own",
+                printable(&file)
+            ));
+            false
+        }
+        _ => runs > 1,
+    }
 }
 
 /// Writes a run's report to `file`.
@@ -117,6 +151,7 @@ pub(super) fn write_page(
         elapsed: runner.elapsed(),
         fault_spans: case.fault_spans(),
         impacts,
+        has_index: job.has_index,
         ..HtmlReportMeta::default()
     };
     let html = page(runner.network().transcript(), &meta);
@@ -128,6 +163,7 @@ pub(super) fn write_page(
 #[derive(Debug, Default)]
 pub(super) struct PageIndex {
     runs: Vec<IndexedRun>,
+    has_index: bool,
     has_unwritten_pages: bool,
 }
 
@@ -137,8 +173,7 @@ impl PageIndex {
             return;
         };
         self.announce("report", file, written);
-        let name = file.file_name().unwrap_or_default().to_string_lossy();
-        let href = utf8_percent_encode(&name, RESERVED_IN_URLS).to_string();
+        self.has_index = job.has_index;
         let failure = match (&result.outcome.failure, result.other_hash) {
             (_, Some(_)) => Some("not repeatable: two runs of this seed differ".to_owned()),
             (Some(failure), None) => Some(format!(
@@ -152,26 +187,37 @@ impl PageIndex {
             file: job.loaded.file.clone(),
             seed: job.seed,
             failure,
-            href: written.is_ok().then_some(href),
+            href: written.is_ok().then(|| link_to(file)),
         });
     }
 
-    /// Writes the index if there were several runs, and returns whether every page was written.
-    ///
-    /// A single run replaces an earlier index too, which might otherwise contradict its report.
+    /// Writes the index, if there is to be one, and returns whether every page was written.
     pub(super) fn finish(mut self, directory: &Path) -> bool {
-        let file = directory.join("index.html");
-        let existing = fs::read(&file).ok();
-        match (existing.as_deref().map(is_index_page), self.runs.len()) {
-            (None | Some(false), ..=1) => {}
-            (Some(false), _) => print_warning(format!(
-                "not overwriting {}, which isn't an index of reports; give --report a \
-                 directory of its own",
-                printable(&file)
-            )),
-            _ => self.announce("index", &file, &fs::write(&file, index_page(&self.runs))),
+        if self.has_index {
+            let file = directory.join(INDEX_NAME);
+            let html = index_page(&self.runs, &self.earlier_reports(directory));
+            self.announce("index", &file, &fs::write(&file, html));
         }
         !self.has_unwritten_pages
+    }
+
+    /// Finds the reports in `directory` that this invocation didn't write, sorted by name.
+    fn earlier_reports(&self, directory: &Path) -> Vec<EarlierReport> {
+        let written: HashSet<_> = self.runs.iter().flat_map(|run| &run.href).collect();
+        let mut reports: Vec<_> = pages_in(directory)
+            .filter(|(_, page)| !written.contains(&link_to(page)))
+            .filter_map(|(_, page)| {
+                let head = read_head(&page);
+                let report = EarlierReport {
+                    name: page.file_name()?.to_string_lossy().into_owned(),
+                    href: link_to(&page),
+                    has_failed: is_failure_page(&head),
+                };
+                head.contains(SOURCE_TAG_START).then_some(report)
+            })
+            .collect();
+        reports.sort_by(|one, other| one.name.cmp(&other.name));
+        reports
     }
 
     fn announce(&mut self, what: &str, file: &Path, written: &io::Result<()>) {

@@ -39,6 +39,8 @@ pub(super) struct SeedRun {
     pub(super) is_run_twice: bool,
     /// Where to write the HTML report, if one was requested.
     pub(super) page: Option<PathBuf>,
+    /// Whether an index will list the report.
+    pub(super) has_index: bool,
 }
 
 #[derive(Debug)]
@@ -103,6 +105,7 @@ pub(super) fn plan_jobs(
                     .report
                     .as_ref()
                     .map(|dir| dir.join(format!("{stem}-{seed}.html"))),
+                has_index: false,
             }
         }));
     }
@@ -158,7 +161,11 @@ fn run_job(job: &SeedRun) -> SeedRunResult {
     };
     let mut runner = SimRunner::with_detail(&case, detail);
     let outcome = run(&case, &mut runner);
-    let impacts = fault_impacts(&case, runner.network().transcript(), runner.elapsed());
+    let stopped_at = outcome
+        .failure
+        .as_ref()
+        .map_or(runner.elapsed(), |it| it.at);
+    let impacts = fault_impacts(&case, runner.network().transcript(), stopped_at);
     let page = job
         .page
         .as_ref()

@@ -355,11 +355,13 @@ fn report_has_faults_views_quorum_and_logs() {
         &[
             "it went wrong",
             "packets cut between a, b | c",
-            "a: c was suspect, is dead",
+            "c was suspect,",
+            "is dead (",
             "a sees b alive, c dead (quorum: majority)",
-            "c: quorum is minority",
+            "quorum is minority",
             r#","minority"]]]"#,
-            "25.000000 c: INFO it is lonely",
+            r#"[25000000,"log","#,
+            "INFO it is lonely",
         ],
     );
     assert!(!text.contains("a second run"), "{text}");

@@ -9,6 +9,7 @@ use phalanx_test_support::isolated_command;
 use tempfile::TempDir;
 
 use crate::support::browser::HeadlessBrowser;
+use crate::support::wait_until;
 use crate::support::webdriver::{ARROW_LEFT, BrowserPage, CONTROL, ENTER, Viewport};
 
 /// Runs five nodes for 60 s. Two are partitioned off from 5 s to 35 s, and one crashes at 45 s.
@@ -239,6 +240,7 @@ fn failed_run_report_names_violated_expectation() {
     let dir = TempDir::new().unwrap();
     let page = std::fs::read_to_string(write_failed_report(&dir)).unwrap();
     assert!(page.contains("expect.eventually[0]"), "{page}");
+    assert!(page.contains("<title>FAIL: disappointed, seed 7</title>"));
 }
 
 #[ignore = "slow; run by `.ci/run book`"]
@@ -392,6 +394,34 @@ fn index_is_kept_current_but_never_replaces_another_page() {
     assert_eq!(read_page(&dir, "index.html"), "my site");
 }
 
+#[test]
+fn index_points_out_reports_from_earlier_runs() {
+    let dir = TempDir::new().unwrap();
+    simulate(&dir, &[("a.yaml", INTERRUPTED)], "1..3");
+    assert!(!read_page(&dir, "index.html").contains("earlier run"));
+    std::fs::write(dir.path().join("pages/chapter-1.html"), "my book").unwrap();
+
+    simulate(&dir, &[("a.yaml", PASSING)], "1");
+    let index = read_page(&dir, "index.html");
+    for expected in [
+        "2 reports from earlier runs",
+        ">2 failed<",
+        r#"href="a-2.html""#,
+        r#"href="a-3.html""#,
+    ] {
+        assert!(index.contains(expected), "expected {expected} in {index}");
+    }
+    assert!(!index.contains(">PASS<"), "{index}");
+
+    simulate(&dir, &[("a.yaml", PASSING)], "2..3");
+    let index = read_page(&dir, "index.html");
+    assert!(
+        index.contains("1 report from an earlier run</a>."),
+        "{index}"
+    );
+    assert!(index.contains(">PASS<"), "{index}");
+}
+
 #[cfg(unix)]
 const HOSTILE_FILE: &str = "<b>\"a\" #?%41 {body}\u{1b}[2J\n\u{202e}.yaml";
 
@@ -437,6 +467,17 @@ fn browser_index_lists_failures_first() {
     page.press(ENTER);
     page.wait_for("#title", name);
     assert_eq!(page.text("#verdict"), "FAIL");
+    page.tab_to("#index");
+    page.press(ENTER);
+    page.wait_for("h1", "2 of 4 runs failed");
+
+    simulate(&dir, &[("a.yaml", PASSING)], "1");
+    page.reload();
+    page.wait_for("p", "3 reports from earlier runs, with 2 failed");
+    page.assert_readable();
+    page.tab_to("#earlier a");
+    page.press(ENTER);
+    page.wait_for("#title", name);
 }
 
 #[ignore = "slow; run by `.ci/run book`"]
@@ -478,7 +519,10 @@ fn browser_report_stops_where_the_run_stopped() {
         ("from=abc", "15.1 s – 20.1 s"),
         ("from=abc&to=5", "0 s – 5 s"),
         ("from=9&to=5", "5 s – 9 s"),
-        ("from=-Infinity&to=1e999", "0 s – 20.1 s"),
+        ("from=-Infinity&to=999", "0 s – 20.1 s"),
+        ("from=1500ms&to=0.25m", "1.5 s – 15 s"),
+        ("from=2s500ms&to=1m", "2.5 s – 20.1 s"),
+        ("from=1x&to=2s", "0 s – 2 s"),
         ("from=500", "20.09 s – 20.1 s"),
     ] {
         open_page(&page, &dir, &format!("a-1.html#{fragment}"));
@@ -530,5 +574,134 @@ fn browser_report_works_with_keyboard_mouse_and_touch() {
         page.wait_for("#pointer", &format!("; {name} is "));
         page.drag("touch", [60, y], [60, y]);
         page.wait_for("#shown", &format!("lines about {name}"));
+    }
+}
+
+#[ignore = "slow; run by `.ci/run book`"]
+#[test]
+fn browser_report_address_describes_the_view() {
+    let Some(page) = BrowserPage::open() else {
+        return;
+    };
+    let dir = TempDir::new().unwrap();
+    simulate(&dir, &[("a.yaml", INTERRUPTED)], "1");
+    page.emulate("light", Viewport::DESKTOP);
+    open_page(&page, &dir, "a-1.html");
+    assert_eq!(page.run("return index.checkVisibility()"), false);
+    let view = || {
+        page.run(
+            "return [document.querySelector('main').innerText.replace(pointer.innerText, ''),
+                chart.innerHTML, messages.checked, filter.value]
+                .map((it) => String(it).replace(/\\s+/g, ' '))",
+        )
+    };
+    let click = |selector| {
+        let centre = page.locate(selector);
+        page.drag("mouse", centre, centre);
+    };
+    let [x, y] = page.locate("svg");
+    let steps: [&dyn Fn(); 5] = [
+        &|| page.press("0"),
+        &|| page.drag("mouse", [x, y], [x + 401, y]),
+        &|| click("#messages"),
+        &|| page.press(ARROW_LEFT),
+        &|| click("[data-node='2']"),
+    ];
+    let mut history = vec![(page.address(), view())];
+    for step in steps {
+        step();
+        history.push((page.address(), view()));
+    }
+    for (address, seen) in history.iter().rev().skip(1) {
+        page.go_back();
+        assert_eq!(page.address(), *address);
+        wait_until("the view is restored", Duration::from_secs(60), || {
+            (view() == *seen).then_some(()).ok_or(address.clone())
+        });
+    }
+
+    click("#filter");
+    page.press("a+b &c=%#");
+    history.push((page.address(), view()));
+    for (address, seen) in &history {
+        page.navigate("about:blank");
+        page.navigate(address);
+        assert_eq!(view(), *seen, "{address}");
+        page.reload();
+        assert_eq!(view(), *seen, "{address}");
+    }
+
+    open_page(&page, &dir, "a-1.html#to=1h&from=2s&node=nobody");
+    let address = page.address();
+    assert!(address.ends_with("html#from=2&to=20.1"), "{address}");
+    assert_eq!(page.console_errors(), [""; 0]);
+}
+
+#[ignore = "slow; run by `.ci/run book`"]
+#[test]
+fn browser_report_draws_nothing_after_a_failure() {
+    let Some(page) = BrowserPage::open() else {
+        return;
+    };
+    let dir = TempDir::new().unwrap();
+    // This fails between two samples, with messages on their way.
+    let scenario = "\
+nodes: {count: 5}
+network: {default: {latency: 40ms}}
+timeline: [{at: 10s, leave: n5}]
+expect: {always: [{never: {who: n5, as: left}}]}
+";
+    simulate(&dir, &[("a.yaml", scenario)], "1");
+    open_page(&page, &dir, "a-1.html#from=10&messages");
+    assert_eq!(page.text("#window"), "10 s – 10.04 s");
+    page.wait_for("#entries li:last-child", "10.040000 !! expect.always[0]");
+    let chart = page.run("return chart.textContent").to_string();
+    assert!(chart.contains("still in flight"), "{chart}");
+    let overruns = page.run(
+        "const end = document.getElementById('broken-line').x1.baseVal.value;
+        return [...chart.querySelectorAll('.message')].filter((it) => it.x2.baseVal.value > end).length",
+    );
+    assert_eq!(overruns, 0);
+}
+
+#[ignore = "slow; run by `.ci/run book`"]
+#[test]
+fn browser_report_counts_the_faults_it_folds_away() {
+    let Some(page) = BrowserPage::open() else {
+        return;
+    };
+    let dir = TempDir::new().unwrap();
+    let scenario = "{nodes: {count: 3}, \
+                    timeline: [{at: 5s, every: 9s, times: 16, restart: {nodes: n3, down: 2s}}]}";
+    simulate(&dir, &[("a.yaml", scenario)], "1");
+    page.emulate("light", Viewport::PHONE);
+    open_page(&page, &dir, "a-1.html");
+    let listed = || page.text("#facts").matches("restart n3").count();
+    assert_eq!((listed(), &*page.text("#facts summary")), (8, "8 more"));
+    page.tab_to("#facts summary");
+    page.press(ENTER);
+    assert_eq!(listed(), 16);
+    page.assert_readable();
+}
+
+#[ignore = "slow; run by `.ci/run book`"]
+#[test]
+fn browser_report_says_when_changes_are_merged() {
+    let Some(page) = BrowserPage::open() else {
+        return;
+    };
+    let dir = TempDir::new().unwrap();
+    for (restarts, is_merged) in [(1, false), (25, true)] {
+        let scenario = format!(
+            "nodes: {{count: 70}}\nexpect: {{only_invariants: true}}\nduration: {}s\n\
+             timeline: [{{at: 5s, every: 3s, times: {restarts}, restart: {{nodes: n41..n70, down: 1s}}}}]",
+            6 + 3 * restarts
+        );
+        simulate(&dir, &[("a.yaml", &scenario)], "1");
+        open_page(&page, &dir, "a-1.html");
+        let note = page.text("#merged");
+        assert_eq!(note.contains("show the worst state"), is_merged, "{note}");
+        let len = read_page(&dir, "a-1.html").len();
+        assert!(len < 3_000_000, "the report takes {len} bytes");
     }
 }
