@@ -2,7 +2,7 @@
 //!
 //! | path | who may access it |
 //! |---|---|
-//! | `/startup`, `/ready`, `/health` | anyone, since the response is just a status code |
+//! | `/startup`, `/ready`, `/connected`, `/health` | anyone, since the response is just a status code |
 //! | `/` | anyone, since the page contains no data and prompts for the token |
 //! | `/metrics` | clients with the token or a certificate issued by `management.server.ssl.trustCertificate`; if `management.server.metricsPublic` is set, anyone |
 //! | everything else | clients with the token |
@@ -37,7 +37,7 @@ use tokio::task::yield_now;
 use crate::client_user::{AcceptedSocket, ClientUser};
 
 /// Health probe paths, which never require credentials.
-pub const PROBE_PATHS: [&str; 3] = ["/startup", "/ready", "/health"];
+pub const PROBE_PATHS: [&str; 4] = ["/startup", "/ready", "/connected", "/health"];
 const DASHBOARD_PATH: &str = "/";
 pub(super) const METRICS_PATH: &str = "/metrics";
 

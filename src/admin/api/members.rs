@@ -29,6 +29,7 @@ pub(super) async fn list(State(context): State<Arc<AdminState>>) -> Response {
     let own = MemberView {
         cluster: Some(admin.cluster().into()),
         quorum: quorum(&admin),
+        reachability: Some(context.node.reachability()),
         ..MemberView::new(&members[0], true)
     };
     let others = (1..members.len()).map(move |index| MemberView::new(&members[index], false));
@@ -87,6 +88,7 @@ pub(super) async fn topology(State(context): State<Arc<AdminState>>) -> Json<Top
         cluster: admin.cluster().into(),
         tls: admin.has_tls(),
         quorum: quorum(&admin),
+        reachability: Some(node.reachability()),
         cluster_size: admin.cluster_size(),
         links: links.collect(),
         suspicions: suspicions.map(SuspicionView::from).collect(),

@@ -1,11 +1,11 @@
-//! Publishes the node's reachability to its handles and logs when it is cut off.
+//! Publishes the node's reachability to its handles and reports when it changes.
 
 use tokio::sync::watch;
 
 use crate::runtime::clock::NodeClock;
 use crate::runtime::traits::NodeChange;
 use phalanx_common::Timestamp;
-use phalanx_protocol::{Membership, Reachability};
+use phalanx_protocol::{Event, Membership, Reachability};
 
 #[derive(Debug, Default)]
 pub(crate) struct ReachabilityPublisher {
@@ -27,20 +27,26 @@ impl ReachabilityPublisher {
         self.latest.send_replace(Reachability::CutOff);
     }
 
-    /// Notifies readers if the status has changed.
-    pub(crate) fn update_from(&self, core: &Membership, clock: &NodeClock, now: Timestamp) {
+    /// Recomputes the status and notifies readers if it changed. Returns the event to publish if
+    /// the node has become connected or cut off.
+    pub(crate) fn update_from(
+        &self,
+        core: &Membership,
+        clock: &NodeClock,
+        now: Timestamp,
+    ) -> Option<Event> {
         let (previous, status) = (*self.latest.borrow(), core.reachability(now));
         if status == previous {
-            return;
+            return None;
         }
         self.latest.send_replace(status);
         clock.runtime.observe(NodeChange::Reachability(status));
-        // These aren't warnings, since the diagnosis decides whether the silence is a problem.
-        if let Some(silent) = core.unreachable_members() {
-            let silent = silent.len();
-            tracing::info!(silent, "most of the expected members are silent");
-        } else if previous == Reachability::CutOff {
-            tracing::info!("most of the expected members are answering again");
+        match status {
+            Reachability::Connected => {
+                Some(Event::reachability_gained(previous == Reachability::CutOff))
+            }
+            Reachability::CutOff => Some(Event::ReachabilityLost),
+            _ => None,
         }
     }
 }

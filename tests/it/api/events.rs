@@ -1,4 +1,4 @@
-//! Tests the events that a node reports about deaths, pauses and quorum.
+//! Tests the events that a node reports about deaths, pauses, quorum and reachability.
 
 use std::fs;
 use std::time::Duration;
@@ -203,6 +203,31 @@ fn quorum_changes_are_events() {
         let mut names = drain(&mut events, |event| Some(event.name())).await;
         names.retain(|name| name.starts_with("Quorum"));
         assert_eq!(names, ["QuorumLost", "QuorumGained"]);
+        Ok(())
+    });
+}
+
+#[test]
+fn reachability_changes_are_events() {
+    for_each_seed(seeds([1]), async |network| {
+        let (one, mut events) = network.node("1").start_with(Node::events).await?;
+        let _others = (start(&network, "2").await, start(&network, "3").await);
+        one.wait_until(|live| live.len() == 3).await?;
+        sleep(SETTLE).await;
+        let partition = network.partition(&[&["1"], &["2", "3"]]);
+        sleep(SETTLE).await;
+        network.remove_rule(partition);
+        sleep(SETTLE).await;
+        let texts = drain(&mut events, |event| {
+            let is_wanted = event.name().starts_with("Reachability");
+            is_wanted.then(|| event.to_string())
+        });
+        let expected = [
+            "this node is connected",
+            "this node is cut off: most of the members it expects are silent",
+            "this node is no longer cut off",
+        ];
+        assert_eq!(texts.await, expected);
         Ok(())
     });
 }

@@ -18,6 +18,7 @@ mod live_view;
 mod membership_only;
 mod messaging;
 mod metrics;
+mod ownership;
 pub(crate) mod revocation;
 mod rolling_restart;
 mod serialization;

@@ -333,7 +333,7 @@ fn metrics_port_serves_only_metrics_and_probes() {
             let status = status(port, "GET", "/metrics")?;
             (status == "200").then_some(()).ok_or(status)
         });
-        for path in ["/startup", "/health", "/ready"] {
+        for path in ["/startup", "/health", "/ready", "/connected"] {
             wait_until(path, TIMEOUT, || {
                 let status = status(port, "GET", path)?;
                 (status == "200").then_some(()).ok_or(status)

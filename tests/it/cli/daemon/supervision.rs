@@ -54,7 +54,12 @@ fn expired_certificate_fails_health_and_readiness() {
         trusted: None,
     });
     let _broker = fixture.start(0, &security);
-    for (path, status) in [("/health", "503"), ("/ready", "503"), ("/startup", "200")] {
+    for (path, status) in [
+        ("/health", "503"),
+        ("/ready", "503"),
+        ("/connected", "503"),
+        ("/startup", "200"),
+    ] {
         wait_until(&format!("{path} is {status}"), TIMEOUT, || {
             let (head, _) = request(fixture.admin_port(0), "GET", path)?;
             (&head[9..12] == status).then_some(()).ok_or(head)
