@@ -1,15 +1,21 @@
-//! Runs the fleet guide's example as real processes, and scales it up and down.
+//! Runs the fleet guide's example as real processes, and scales and freezes it.
 
-use std::time::Duration;
+use std::io::{Read, Write};
+use std::net::TcpStream;
+use std::thread::sleep;
+use std::time::{Duration, Instant};
 
 use phalanx_test_support::isolated_command;
 use tempfile::TempDir;
 
+use crate::cli::fixture::{phalanx, run};
 use crate::support::{ChildProcess, cargo, free_ports, wait_until};
 
 /// Thirty unoptimised TLS nodes can take a while on a small machine.
 const TIMEOUT: Duration = Duration::from_secs(120);
 const SHARDS: usize = 12;
+/// Long enough for the other workers to declare a frozen one dead.
+const FREEZE: Duration = Duration::from_secs(14);
 
 struct Fleet {
     directory: TempDir,
@@ -92,6 +98,96 @@ fn last_line(worker: &ChildProcess) -> String {
     output(worker).lines().last().unwrap_or_default().to_owned()
 }
 
+fn wait_until_cut_off(worker: &ChildProcess) {
+    wait_until("the worker is alone", TIMEOUT, || {
+        let line = last_line(worker);
+        let is_idle = line == "cut off, 1 workers, shards {}";
+        is_idle.then_some(()).ok_or(line)
+    });
+}
+
+/// Returns the address that a worker printed after `label`.
+fn address(worker: &ChildProcess, label: &str) -> String {
+    let (output, prefix) = (output(worker), format!("{label}: http://"));
+    let address = output.lines().find_map(|line| line.strip_prefix(&prefix));
+    address.unwrap().to_owned()
+}
+
+/// Sends a request for `key`. The kernel accepts it even if the worker is frozen.
+fn send(worker: &ChildProcess, method: &str, key: usize, body: &str) -> TcpStream {
+    let mut stream = TcpStream::connect(address(worker, "keys")).unwrap();
+    stream.set_read_timeout(Some(TIMEOUT)).unwrap();
+    let length = body.len();
+    let request = format!("{method} /{key} HTTP/1.0\r\nContent-Length: {length}\r\n\r\n{body}");
+    stream.write_all(request.as_bytes()).unwrap();
+    stream
+}
+
+/// Returns the response's body, or `None` if the worker rejected the request.
+fn receive(mut stream: TcpStream) -> Option<String> {
+    let mut response = String::new();
+    stream.read_to_string(&mut response).unwrap();
+    let (head, body) = response.split_once("\r\n\r\n").unwrap();
+    head.contains(" 200 ").then(|| body.to_owned())
+}
+
+/// Writes one key in each shard, retrying until one of `workers` accepts it.
+fn write_all(workers: &[ChildProcess], value: &str) {
+    for key in 0..SHARDS {
+        wait_until(&format!("key {key} is written"), TIMEOUT, || {
+            let put = |worker| receive(send(worker, "PUT", key, value));
+            workers.iter().find_map(put).ok_or_else(String::new)
+        });
+    }
+}
+
+#[test]
+#[ignore = "slow; run by `.ci/run examples`"]
+fn frozen_worker_serves_no_stale_value() {
+    let mut fleet = Fleet::new();
+    fleet.grow_to(3);
+    write_all(&fleet.workers, "old");
+    let (frozen, others) = fleet.workers.split_last().unwrap();
+    let is_held = |key: &usize| receive(send(frozen, "GET", *key, "")).is_some();
+    let keys: Vec<_> = (0..SHARDS).filter(is_held).collect();
+    assert!(!keys.is_empty(), "the worker should hold some keys");
+    let send_reads = || Vec::from_iter(keys.iter().map(|key| send(frozen, "GET", *key, "")));
+
+    frozen.stop();
+    let frozen_at = Instant::now();
+    write_all(others, "new");
+    sleep(FREEZE.saturating_sub(frozen_at.elapsed()));
+    // These reads race with the node's own wakeup.
+    let mut reads = send_reads();
+    frozen.signal("CONT");
+    wait_until("the worker serves its keys again", TIMEOUT, || {
+        let values: Vec<_> = reads.drain(..).filter_map(receive).collect();
+        assert!(values.iter().all(|value| value == "new"), "{values:?}");
+        reads = send_reads();
+        let is_serving = values.len() == keys.len();
+        is_serving.then_some(()).ok_or_else(|| last_line(frozen))
+    });
+}
+
+#[test]
+#[ignore = "slow; run by `.ci/run examples`"]
+fn forget_reconnects_survivor_of_real_loss() {
+    let mut fleet = Fleet::new();
+    fleet.grow_to(3);
+    let lost = fleet.workers.split_off(1);
+    lost.iter().for_each(ChildProcess::stop);
+    wait_until_cut_off(&fleet.workers[0]);
+    assert_eq!(receive(send(&fleet.workers[0], "PUT", 0, "lost")), None);
+
+    let admin = address(&fleet.workers[0], "management port");
+    for id in ["worker-01", "worker-02"] {
+        let (code, _, err) = run(phalanx(&[]).args(["forget", id, "--admin", &admin]));
+        assert_eq!(code, Some(0), "{err}");
+    }
+    fleet.wait_until_settled();
+    write_all(&fleet.workers, "kept");
+}
+
 #[test]
 #[ignore = "slow; run by `.ci/run examples`"]
 fn scaling_cuts_off_no_worker() {
@@ -115,11 +211,7 @@ fn worker_gives_up_shards_while_others_are_silent() {
     for worker in &fleet.workers[1..] {
         worker.stop();
     }
-    wait_until("the worker is alone", TIMEOUT, || {
-        let line = last_line(&fleet.workers[0]);
-        let is_idle = line == "cut off, 1 workers, shards {}";
-        is_idle.then_some(()).ok_or(line)
-    });
+    wait_until_cut_off(&fleet.workers[0]);
     for worker in &fleet.workers[1..] {
         worker.signal("CONT");
     }
