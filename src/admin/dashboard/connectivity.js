@@ -33,7 +33,12 @@ function markChangedMembers({ members }) {
 // Returns the results that the matrix may still show.
 const currentResults = () => (pairTest?.pairs ?? []).filter(({ from, to }) => !pairTest.changed.has(from) && !pairTest.changed.has(to));
 
-const reason = ({ code, detail }) => (detail ? `${code}: ${detail}` : code);
+function describeFailure({ from, to, tested, refused, code, meaning, detail }) {
+  const what = refused ? `${from} refused a connection from ${to}` : tested ? `${from} to ${to}` : `${from} did not run the test`;
+  // The detail may only repeat who refused whom.
+  const extra = detail && detail !== what ? ` (${withLocalTimes(detail)})` : "";
+  return `${what}: ${code}: ${meaning}${extra}`;
+}
 
 // Returns a function that describes how one member sees another as [class, sign, text]. Bad news takes precedence.
 function pairStates({ suspicions }, results) {
@@ -41,7 +46,11 @@ function pairStates({ suspicions }, results) {
   const tested = new Map(results.filter(({ tested }) => tested).map((pair) => [pairKey(pair.from, pair.to), pair]));
   return (from, to) => {
     const pair = tested.get(pairKey(from.id, to.id));
-    if (pair && !pair.ok) return ["refuses", "!", `${from.id} to ${to.id}: ${reason(pair)}`];
+    const reverse = tested.get(pairKey(to.id, from.id));
+    // A member that is refused still trusts its peer, so its own result doesn't show that it can't connect.
+    if (reverse?.refused) return ["fails", "!", describeFailure(reverse)];
+    if (pair?.refused) return ["refuses", "⊘", describeFailure(pair)];
+    if (pair && !pair.ok) return ["fails", "!", describeFailure(pair)];
     if (accused.get(to.id)?.has(from.id)) return ["suspects", "?", `${from.id} suspects ${to.id}`];
     if (from.self && !(pair && to.state === "alive")) {
       const [kind, mark, as] = SEEN[to.state];
@@ -93,8 +102,7 @@ function countResults(members, tested) {
 
 // Lists each failure's reason. A member that didn't run the test gives the same reason for all its pairs.
 function drawFailedPairs(results) {
-  const describe = (pair) => (pair.tested ? `${pair.from} to ${pair.to}: ${reason(pair)}` : `${pair.from} did not run the test: ${reason(pair)}`);
-  const lines = [...new Set(results.filter(({ ok }) => !ok).map(describe))].sort(byName);
+  const lines = [...new Set(results.filter(({ ok }) => !ok).map(describeFailure))].sort(byName);
   if (!lines.length && document.activeElement === byId("failed-pairs")) byId("check-pairs").focus();
   byId("failed-pairs").hidden = !lines.length;
   draw("failed-pairs", lines, () => lines.map((line) => el("li", {}, line)));
@@ -108,6 +116,6 @@ function matrix(members, pairState) {
   };
   const head = el("tr", {}, el("td", { class: "itself" }), ...members.map(({ id }) => el("th", { scope: "col", title: id }, short(id, 14))));
   const rows = members.map((from) =>
-    el("tr", {}, el("th", { scope: "row", title: from.id }, short(from.id, 18)), ...members.map((to) => cell(from, to))));
+    el("tr", { "data-key": from.id }, el("th", { scope: "row", title: from.id }, short(from.id, 18)), ...members.map((to) => cell(from, to))));
   return el("table", {}, el("thead", {}, head), el("tbody", {}, ...rows));
 }

@@ -14,21 +14,7 @@ function fill(element, attributes, children) {
 const el = (name, attributes = {}, ...children) => fill(document.createElement(name), attributes, children);
 const svg = (name, attributes = {}, ...children) => fill(document.createElementNS(SVG, name), attributes, children);
 
-// Skip redrawing unchanged parts, which would clear the user's text selection.
-const drawn = new Map();
-function draw(id, value, make) {
-  // Times gain a date at midnight.
-  const key = JSON.stringify([value, today()]);
-  if (drawn.get(id) === key) return;
-  drawn.set(id, key);
-  byId(id).replaceChildren(...[make()].flat());
-}
-
-function replaceText(element, text) {
-  if (element.textContent !== text) element.textContent = text;
-}
-
-const setText = (id, text) => replaceText(byId(id), text);
+const setText = (id, text) => patch(byId(id), [text]);
 
 const byName = new Intl.Collator("en", { numeric: true }).compare;
 const plural = (count, one, many = `${one}s`) => `${count} ${count === 1 ? one : many}`;
@@ -49,6 +35,9 @@ function clock(at) {
   return day + time.toLocaleTimeString("en-GB");
 }
 
+// Converts the UTC times in one of the node's messages to local ones.
+const withLocalTimes = (text) => text.replace(/\d{4}-\d\d-\d\d[T ]\d\d:\d\d:\d\dZ/g, (at) => clock(at.replace(" ", "T")));
+
 const moment = (at) => el("time", { datetime: at, title: at }, clock(at));
 const age = (at) => el("time", { datetime: at, title: at, "data-age": "" }, `${elapsed(at)} ago`);
 const lasting = (since) => el("time", { datetime: since, title: since, "data-lasting": "" }, `for ${elapsed(since)}`);
@@ -62,8 +51,8 @@ function elapsed(at) {
 }
 
 function renewAges() {
-  for (const element of document.querySelectorAll("time[data-age]")) replaceText(element, `${elapsed(element.dateTime)} ago`);
-  for (const element of document.querySelectorAll("time[data-lasting]")) replaceText(element, `for ${elapsed(element.dateTime)}`);
+  for (const element of document.querySelectorAll("time[data-age]")) patch(element, [`${elapsed(element.dateTime)} ago`]);
+  for (const element of document.querySelectorAll("time[data-lasting]")) patch(element, [`for ${elapsed(element.dateTime)}`]);
 }
 
 function roundTrip(micros) {

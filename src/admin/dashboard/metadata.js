@@ -60,8 +60,8 @@ function fillMetadataCard(card, { version, values, binary }) {
   ].sort(([a], [b]) => byName(a, b));
   const { element } = card;
   if (card.version === undefined) element.open = entries.length <= EXPANDED_KEYS_MAX;
-  element.querySelector("summary small").textContent = `${plural(entries.length, "key")}, version ${version}`;
-  element.querySelector("dl").replaceChildren(...entries.flatMap(([key, ...value]) => [el("dt", {}, key), el("dd", {}, ...value)]));
+  patch(element.querySelector("summary small"), [`${plural(entries.length, "key")}, version ${version}`]);
+  patch(element.querySelector("dl"), entries.flatMap(([key, ...value]) => [el("dt", { "data-key": key }, key), el("dd", { "data-key": key }, ...value)]));
 }
 
 function preview(text) {

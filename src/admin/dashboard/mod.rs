@@ -17,11 +17,13 @@ const STYLE: &str = include_str!("page.css");
 const SCRIPT: &str = concat!(
     include_str!("api.js"),
     include_str!("format.js"),
+    include_str!("patch.js"),
     include_str!("token.js"),
     include_str!("summary.js"),
     include_str!("connectivity.js"),
     include_str!("metadata.js"),
     include_str!("panels.js"),
+    include_str!("events.js"),
     include_str!("page.js"),
 );
 

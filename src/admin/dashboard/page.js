@@ -12,13 +12,11 @@ let [next, streaming] = [null, true];
 let [certificatesAt, memberEventAt] = [-Infinity, -Infinity];
 let [isPolling, needsPoll] = [false, false];
 
-const ownGeneration = (topology) => topology?.members.find(({ self }) => self).generation;
+const ownRecord = (topology) => topology?.members.find(({ self }) => self);
 
 function drawAll() {
   byId("panels").hidden = false;
-  for (const part of [drawSummary, drawMembers, drawPairs, drawRefusals, drawCertificates, renewAges]) part(view);
-  const { name, origin, formed } = view.topology.cluster;
-  setText("cluster", origin ? `${name}, formed ${formed.replace("T", " ")} (origin id ${origin})` : `${name}, not formed yet (no other members seen)`);
+  for (const part of [drawSummary, drawCluster, drawMembers, drawPairs, drawRefusals, drawCertificates, renewAges]) part(view);
 }
 
 function drawLink(problem) {
@@ -51,7 +49,7 @@ async function poll() {
   } finally {
     isPolling = false;
     // Redrawing for each event would be too slow in a busy cluster.
-    drawTimeline(events);
+    drawTimeline(events, view);
   }
   schedulePoll(needsPoll ? POLL_AFTER_EVENT : POLL);
 }
@@ -59,8 +57,10 @@ async function poll() {
 async function refresh() {
   const [topology, refusals, diagnosis] = await Promise.all(["topology", "refusals", "problems"].map((path) => getJson(path)));
   const now = performance.now();
-  const isBack = document.body.classList.contains("lost") || ownGeneration(topology) !== ownGeneration(view.topology);
-  const hasChanged = JSON.stringify(diagnosis) !== JSON.stringify(view.diagnosis);
+  const [own, previous] = [topology, view.topology].map(ownRecord);
+  const isBack = document.body.classList.contains("lost") || own.generation !== previous?.generation;
+  // A node's own renewal raises no event, but does give it a new incarnation.
+  const hasChanged = own.incarnation !== previous?.incarnation || JSON.stringify(diagnosis) !== JSON.stringify(view.diagnosis);
   if (isBack || hasChanged || now - certificatesAt > CERTIFICATES || memberEventAt >= certificatesAt) {
     view.certificates = await getJsonOrNull("certificates");
     certificatesAt = now;
@@ -94,7 +94,7 @@ async function loadEvents() {
   const restart = { id: `${generation}-restart`, at: new Date(generation).toISOString(), kind: "Restarted", text: "the node restarted" };
   const earlier = (events ?? []).filter(({ id }) => parseInt(id) !== generation);
   events = keepNewest([...recent.events.reverse(), ...(earlier.length ? [restart] : []), ...earlier]);
-  drawTimeline(events);
+  drawTimeline(events, view);
   return recent.last;
 }
 
@@ -126,7 +126,7 @@ async function streamEvents() {
   }
 }
 
-function lock(problem = token ? "Invalid token." : "") {
+function lock(problem = describeRejection()) {
   if (locked) return;
   locked = true;
   clearTimeout(next);
@@ -135,6 +135,7 @@ function lock(problem = token ? "Invalid token." : "") {
   setText("verdict", "Token required");
   byId("attention").replaceChildren();
   setText("cluster", "");
+  setText("reachability", "");
   byId("panels").hidden = true;
   drawn.clear();
   drawLink("");
@@ -158,7 +159,7 @@ byId("unlock").addEventListener("submit", (event) => {
   start();
 });
 
-byId("filter").addEventListener("input", () => drawTimeline(events));
+byId("filter").addEventListener("input", () => drawTimeline(events, view));
 
 byId("check-pairs").addEventListener("click", async () => {
   if (pairTest?.isRunning) return;

@@ -1,16 +1,7 @@
-// The member, event, certificate and refusal panels.
+// The member, certificate and refusal panels.
 
 const HISTORY_MAX = 60;
-const EVENTS_KEPT = 1_024;
-const REFUSALS_KEPT = 256;
-const TIMELINE_MAX = 300;
 const RANK = { dead: 0, suspect: 1, alive: 2, left: 3 };
-const LEVEL = {
-  MemberDied: "act", Stopped: "act", CertificateExpired: "act", QuorumLost: "act",
-  Paused: "watch", ReloadFailed: "watch",
-  MemberSuspected: "watch", UdpUnreachable: "watch", AddressTaken: "watch", ClustersMerged: "watch", Refused: "watch", JoinRefused: "watch", Alone: "watch", Restarted: "watch",
-  MemberJoined: "good", MemberRefuted: "good", UdpReachable: "good", Ready: "good", QuorumGained: "good",
-};
 
 // Recent round-trip times per member, collected since the page was opened or either end restarted.
 let history = new Map();
@@ -73,43 +64,10 @@ function cells(member, link, certificates, accusers, isStale) {
   return found;
 }
 
-const isRefusal = ({ kind }) => kind === "Refused" || kind === "JoinRefused";
-
-// Trims the event list. Refusals are capped separately because unauthenticated peers can trigger them.
-function keepNewest(events) {
-  let refusals = 0;
-  return events.filter((event) => !isRefusal(event) || ++refusals <= REFUSALS_KEPT).slice(0, EVENTS_KEPT + REFUSALS_KEPT);
-}
-
-const searchedText = ({ text, kind, member, by, address, code, cause, death_cause, correlation, keys }) =>
-  [text, kind, member, by, address, code, cause, death_cause, correlation, keys].flat().join(" ").toLowerCase();
-
-function drawTimeline(events) {
-  if (!events) return;
-  const wanted = byId("filter").value.trim().toLowerCase();
-  const found = events.filter((event) => searchedText(event).includes(wanted));
-  const listed = [];
-  // Collapse consecutive refusals with the same code, so that unauthenticated peers can't flood the timeline.
-  const refused = new Map();
-  for (const event of found) {
-    const code = isRefusal(event) && [event.kind, event.code, event.by_us, event.member].join();
-    if (!code) refused.clear();
-    const before = code ? refused.get(code) : listed.at(-1);
-    if (code ? before : before?.text === event.text) before.times += 1;
-    else if (listed.length < TIMELINE_MAX) listed.push({ ...event, times: 1 });
-    else break;
-    if (code && !before) refused.set(code, listed.at(-1));
-  }
-  draw("timeline", [wanted, listed.map(({ id, times }) => [id, times])], () => listed.length
-    ? listed.map(({ at, kind, text, code, correlation, times }) => el("li", { class: LEVEL[kind] ?? "", "data-kind": kind }, moment(at),
-        el("span", {}, text, correlation ? el("small", {}, ` (${correlation})`) : null, times > 1 ? el("small", {}, code ? ` latest of ${times}` : ` ${times} times`) : null)))
-    : [el("li", {}, wanted ? "No matching events." : "No events yet.")]);
-}
-
 function drawRefusals({ refusals }) {
   const newest = [...refusals].sort((a, b) => b.last_at.localeCompare(a.last_at));
   draw("refusals", newest, () => [
-    ...newest.map(({ code, meaning, remedy, count, last_peer, last_at, last_correlation }) => el("article", { "data-code": code },
+    ...newest.map(({ code, meaning, remedy, count, last_peer, last_at, last_correlation }) => el("article", { "data-key": code, "data-code": code },
       el("span", { class: "count" }, plural(count, "time")),
       el("h3", {}, ...sentence(meaning)),
       el("p", {}, ...sentence(remedy)),

@@ -3,7 +3,7 @@
 const SEVERITY = { critical: "act", warning: "watch" };
 
 // Formats a sentence, showing any commands in backticks as code.
-const sentence = (text) => `${capital(text)}.`.split("`").map((part, index) => (index % 2 ? el("code", {}, part) : part));
+const sentence = (text) => `${capital(withLocalTimes(text))}.`.split("`").map((part, index) => (index % 2 ? el("code", {}, part) : part));
 
 function drawSummary({ diagnosis: { summary, alive, expected, problems } }) {
   document.body.dataset.level = problems.length ? SEVERITY[problems[0].severity] : "calm";
@@ -11,13 +11,26 @@ function drawSummary({ diagnosis: { summary, alive, expected, problems } }) {
   setText("verdict", capital(summary));
   draw("attention", problems, () => problems.length
     ? problems.map(({ code, severity, text, remedy }) =>
-        el("li", { class: SEVERITY[severity], "data-code": code, title: `${code} (${severity})` }, ...sentence(text), " ", el("small", {}, ...sentence(remedy))))
+        el("li", { class: SEVERITY[severity], "data-key": code, "data-code": code, title: `${code} (${severity})` }, ...sentence(text), " ", el("small", {}, ...sentence(remedy))))
     : [el("li", {}, "No problems detected.")]);
+}
+
+const REACHABILITY = {
+  connected: "connected",
+  cut_off: "cut off, since most of the expected members are silent",
+  unknown: "unknown, since this node has yet to hear from its cluster",
+};
+
+function drawCluster({ topology: { cluster: { name, origin, formed }, reachability } }) {
+  setText("cluster", origin ? `${name}, formed ${clock(formed)} (origin id ${origin})` : `${name}, not formed yet (no other members seen)`);
+  setText("reachability", `Reachability: ${REACHABILITY[reachability]}`);
+  byId("reachability").className = reachability;
 }
 
 function drawNoResponse() {
   document.body.dataset.level = SEVERITY.critical;
   document.title = "(!) No response – Phalanx";
   setText("verdict", "The node is not responding");
+  setText("reachability", "");
   draw("attention", null, () => []);
 }

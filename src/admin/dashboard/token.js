@@ -19,6 +19,12 @@ function loadToken() {
 
 const isAskingForToken = () => !byId("unlock").hidden;
 
+// Says why the node asks for a token, unless none was sent.
+function describeRejection() {
+  if (!token) return "";
+  return isAskingForToken() ? "Invalid token." : "The node no longer accepts the saved token.";
+}
+
 function askForToken(problem) {
   token = null;
   withStorage((storage) => storage.removeItem(TOKEN_KEY));

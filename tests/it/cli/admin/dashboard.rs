@@ -1,6 +1,7 @@
 //! Tests the dashboard in a real browser, against running brokers.
 
 use std::fs;
+use std::time::{Duration, SystemTime};
 
 use phalanx_test_support::TestCa;
 use rcgen::CertificateParams;
@@ -13,10 +14,15 @@ use crate::cli::fixture::{
 };
 use crate::support::browser::save_screenshot;
 use crate::support::webdriver::{BrowserPage, ENTER, TAB, Viewport};
-use crate::support::{ChildProcess, wait_until};
+use crate::support::{ChildProcess, now, wait_until};
 use crate::tls::openssl_recipes::NodeCertFiles;
 
 const TOKEN: &str = "8d6bff1b2c0e4a7f93";
+const DAY: Duration = Duration::from_secs(86_400);
+/// Makes the page count the polls it has started in `polls`.
+const COUNT_POLLS: &str = "const realFetch = fetch;
+    window.polls = 0;
+    fetch = (url, ...rest) => (polls += String(url).endsWith('/topology'), realFetch(url, ...rest))";
 
 #[ignore = "slow; run by `.ci/run book`"]
 #[test]
@@ -109,15 +115,8 @@ fn browser_dashboard_describes_certificate_without_hosts() {
         return;
     };
     let fixture = BrokerFixture::new(1);
-    let certificate = TestCa::new("ours").issue_with(&CertificateParams::default());
-    let files = NodeCertFiles {
-        chain: fixture.directory().join("node.pem"),
-        key: fixture.directory().join("node.key"),
-        trusted: None,
-    };
-    fs::write(&files.chain, certificate.chain).unwrap();
-    fs::write(&files.key, certificate.key).unwrap();
-    let _broker = fixture.start(0, &BrokerSecurity::Tls(files));
+    let security = issue(&fixture, &TestCa::new("ours"), 0, DAY);
+    let _broker = fixture.start(0, &security);
     visit(&page, &fixture);
     page.wait_for("#certificates li", "signed by");
     let text = page.run("return document.querySelector('#certificates li').lastChild.textContent");
@@ -485,11 +484,14 @@ fn browser_dashboard_marks_members_as_stale_while_cut_off() {
         broker.process.stop();
     }
     page.wait_for("#verdict", "This node may be cut off");
+    page.wait_for("#reachability", "Reachability: cut off");
+    page.wait_for("#timeline li[data-kind='ReachabilityLost']", "is cut off");
     wait_for_rows("1,2,3,4", "0");
     page.assert_readable();
 
     brokers[2].signal("CONT");
     wait_for_rows("", "0,1,2");
+    page.wait_for("#reachability", "Reachability: connected");
 }
 
 #[ignore = "slow; run by `.ci/run book`"]
@@ -504,6 +506,10 @@ fn browser_dashboard_keeps_token_in_session_storage() {
     let _broker = fixture.start_with_env(0, &variables);
     visit(&page, &fixture);
     page.wait_for("#verdict", "Token required");
+    assert_eq!(page.text("#unlock-error"), "");
+    page.run("sessionStorage['phalanx.token'] = 'superseded'");
+    visit(&page, &fixture);
+    page.wait_for("#unlock-error", "no longer accepts the saved token");
     let shown = page.run("return [panels.hidden, members.childElementCount]");
     assert_eq!(shown, serde_json::json!([true, 0]));
     assert_eq!(page.focused(), ("textbox".to_owned(), "Token".to_owned()));
@@ -547,11 +553,12 @@ fn assert_refusals_are_collapsed(page: &BrowserPage, fixture: &BrokerFixture) {
     for _ in 0..30 {
         send_and_close(fixture.port(0), INVALID_FRAME);
     }
-    page.wait_for("#timeline li[data-kind='Refused']", "latest of 10");
+    page.wait_for("#timeline li[data-kind='Refused']", "latest of 10 since ");
     let lines =
         page.run("return document.querySelectorAll('#timeline li[data-kind=Refused]').length");
     assert_eq!(lines, 1);
     page.wait_for("#timeline", "1 joined");
+    assert_eq!(search(page, "refused").len(), 10);
 }
 
 #[ignore = "slow; run by `.ci/run book`"]
@@ -597,7 +604,7 @@ fn browser_dashboard_matrix_agrees_with_doctor() {
     assert!(page.has_focus("#check-pairs"));
     brokers[2].signal("CONT");
     page.wait_for("#verdict", "All 3 members are alive");
-    let red = cells(&page, "refuses");
+    let red = cells(&page, "fails");
     assert_eq!(red.len(), failed.len(), "{red:?}");
     for (cell, failure) in red.iter().zip(&failed) {
         assert!(cell.starts_with(failure), "expected {failure}, got {cell}");
@@ -628,7 +635,7 @@ fn browser_dashboard_keeps_failed_test_after_member_returns() {
     page.wait_for("#check-result", "2 of 4 pairs failed");
     page.wait_for("#check-result", "Members have changed since");
     assert_eq!(page.text("#failed-pairs"), reasons);
-    assert_eq!(cells(&page, "refuses"), [""; 0]);
+    assert_eq!(cells(&page, "fails"), [""; 0]);
 }
 
 #[ignore = "slow; run by `.ci/run book`"]
@@ -673,12 +680,10 @@ fn browser_dashboard_follows_restart_despite_wrong_clock() {
     let fixture = BrokerFixture::new(1);
     let start = || fixture.start_cluster(&[BrokerSecurity::Plain]);
     let broker = start();
+    page.run_on_load(COUNT_POLLS);
     page.run_on_load(
         "const now = Date.now, ahead = () => now() + 3 * 86_400_000;
-        Date = class extends Date { constructor(at = ahead()) { super(at) } static now = ahead };
-        const realFetch = fetch;
-        window.polls = 0;
-        fetch = (url, ...rest) => (polls += String(url).endsWith('/topology'), realFetch(url, ...rest))",
+        Date = class extends Date { constructor(at = ahead()) { super(at) } static now = ahead }",
     );
     visit(&page, &fixture);
     page.wait_for("#members time", " s");
@@ -757,6 +762,187 @@ fn browser_dashboard_follows_gateway_without_losing_focus() {
     assert!(page.has_focus("[data-member='1'] summary"));
     page.press(ENTER);
     assert!(page.has_focus("details:not([open]) summary"));
+}
+
+#[ignore = "slow; run by `.ci/run book`"]
+#[test]
+fn browser_dashboard_says_which_end_refused() {
+    let Some(page) = BrowserPage::open() else {
+        return;
+    };
+    let (fixture, ca) = (BrokerFixture::new(3), TestCa::new("ours"));
+    let lifetimes = [(0, Duration::from_secs(15)), (1, DAY), (2, DAY)];
+    let security = lifetimes.map(|(id, lifetime)| issue(&fixture, &ca, id, lifetime));
+    let _brokers = fixture.start_cluster(&security);
+    visit(&page, &fixture);
+    page.wait_for("#attention [data-code='CertificateExpired']", "expired");
+    page.run("document.getElementById('check-pairs').click()");
+    page.wait_for("#check-result", "pairs failed");
+    let refusals = [1, 2].map(|id| {
+        let meaning = "a certificate has expired according to the refusing node's clock";
+        format!("{id} refused a connection from 0: CertificateExpired: {meaning}")
+    });
+    for refusal in &refusals {
+        page.wait_for("#failed-pairs", refusal);
+    }
+    assert_eq!(cells(&page, "fails"), refusals);
+    assert_eq!(cells(&page, "refuses"), refusals);
+    let own_row = page.run(
+        "return [...matrix.querySelector('tbody tr').querySelectorAll('td')].map((it) => it.className)",
+    );
+    assert_eq!(own_row, serde_json::json!(["itself", "fails", "fails"]));
+    page.assert_readable();
+
+    let text = page.text("main");
+    let utc = regex_lite::Regex::new(r"\d\d:\d\d:\d\dZ").unwrap();
+    assert!(!utc.is_match(&text), "times should be local: {text}");
+}
+
+#[ignore = "slow; run by `.ci/run book`"]
+#[test]
+fn browser_dashboard_shows_renewal_at_next_poll() {
+    let Some(page) = BrowserPage::open() else {
+        return;
+    };
+    let (fixture, ca) = (BrokerFixture::new(1), TestCa::new("ours"));
+    let _broker = fixture.start_cluster(&[issue(&fixture, &ca, 0, DAY * 3_000)]);
+    page.run_on_load(COUNT_POLLS);
+    visit(&page, &fixture);
+    page.wait_for("#certificates", "2999 days left");
+    wait_for_poll(&page);
+    issue(&fixture, &ca, 0, DAY * 4_000);
+    let (code, _, err) = fixture.run_admin(0, &["certs", "reload"]);
+    assert_eq!(code, Some(0), "{err}");
+    wait_for_poll(&page);
+    let text = page.text("#certificates");
+    assert!(text.contains("3999 days left"), "{text}");
+}
+
+#[ignore = "slow; run by `.ci/run book`"]
+#[test]
+fn browser_dashboard_searches_events_by_id_and_words() {
+    let Some(page) = BrowserPage::open() else {
+        return;
+    };
+    let fixture = BrokerFixture::new(3);
+    let mut brokers = fixture.start_cluster(&[const { BrokerSecurity::Plain }; 3]);
+    visit(&page, &fixture);
+    for _ in 0..2 {
+        drop(brokers.pop());
+        wait_for_view(&[&brokers[0]], &all_but(0..3, 2, "dead"));
+        brokers.push(fixture.start(2, &BrokerSecurity::Plain));
+        wait_for_view(&brokers.iter().collect::<Vec<_>>(), &alive(0..3));
+    }
+    for filter in ["member 2 dead", " DEAD  2 ", "MemberDied"] {
+        wait_until(&format!("{filter:?} finds both deaths"), TIMEOUT, || {
+            let found = search(&page, filter);
+            let is_found = found.len() == 2 && found.iter().all(|it| it.contains("2 was declared"));
+            is_found.then_some(()).ok_or_else(|| found.join("\n"))
+        });
+    }
+    // Every member's address contains both digits.
+    for id in [1, 2] {
+        let found = search(&page, &id.to_string());
+        let is_about_member = |line: &String| line.contains(&format!("member {id} "));
+        assert!(!found.is_empty());
+        assert!(found.iter().all(is_about_member), "{found:#?}");
+    }
+    let joins = search(&page, &format!("127.0.0.1:{} joined", fixture.port(1)));
+    assert!(matches!(&joins[..], [it] if it.contains("member 1 joined")));
+    assert_eq!(search(&page, "member 1 dead"), [""; 0]);
+}
+
+#[ignore = "slow; run by `.ci/run book`"]
+#[test]
+fn browser_dashboard_keeps_selection_and_scroll_position() {
+    let Some(page) = BrowserPage::open() else {
+        return;
+    };
+    let fixture = BrokerFixture::new(3);
+    let mut brokers = fixture.start_cluster(&[const { BrokerSecurity::Plain }; 3]);
+    page.run_on_load(COUNT_POLLS);
+    page.emulate("light", Viewport::DESKTOP);
+    visit(&page, &fixture);
+    set_metadata(&fixture, 1, "zone", "east");
+    let mut changes = 0;
+    let mut change_metadata = || {
+        changes += 1;
+        set_metadata(&fixture, 1, &format!("key-{changes}"), "value");
+    };
+    (0..30).for_each(|_| change_metadata());
+    page.wait_for("#metadata summary", "31 keys");
+    page.run("document.querySelector('#metadata details').open = true; timeline.scrollTop = 100");
+    assert_eq!(page.run("return timeline.scrollTop"), 100);
+    let select = |selector: &str| {
+        let script =
+            format!("getSelection().selectAllChildren(document.querySelector({selector:?}))");
+        page.run(&script);
+        page.text(selector)
+    };
+    let selection = || page.run("return getSelection().toString()");
+    let reading = || {
+        page.run(
+            "const top = (element) => Math.round(element.getBoundingClientRect().top);
+            const line = [...timeline.children].find((line) => top(line) >= top(timeline));
+            return [line.textContent, top(line) - top(timeline)]",
+        )
+    };
+
+    wait_for_poll(&page);
+    let position = reading();
+    for selector in ["#timeline li:last-child span", "#metadata dd:last-child"] {
+        let selected = select(selector);
+        change_metadata();
+        wait_for_poll(&page);
+        assert_eq!(selection(), selected);
+        assert_eq!(reading(), position);
+    }
+
+    // The member's row moves to the top while it is dead, and back when it returns.
+    let address = select("#members [data-member='2'] .address");
+    drop(brokers.pop());
+    page.wait_for("#members tbody tr:first-child", "dead");
+    assert_eq!(selection(), address);
+    brokers.push(fixture.start(2, &BrokerSecurity::Plain));
+    page.wait_for("#members tbody tr:last-child[data-member='2']", "alive");
+    assert_eq!(selection(), address);
+    assert_eq!(reading(), position);
+    assert_eq!(page.text("#members [data-member='2'] .cause"), "");
+}
+
+/// Writes broker `id`'s certificate, which expires after `lifetime`, over any earlier one.
+fn issue(fixture: &BrokerFixture, ca: &TestCa, id: usize, lifetime: Duration) -> BrokerSecurity {
+    let mut params = CertificateParams::default();
+    params.not_before = (SystemTime::from(now()) - DAY).into();
+    params.not_after = (SystemTime::from(now()) + lifetime).into();
+    let certificate = ca.issue_with(&params);
+    let files = NodeCertFiles {
+        chain: fixture.directory().join(format!("node{id}.pem")),
+        key: fixture.directory().join(format!("node{id}.key")),
+        trusted: None,
+    };
+    fs::write(&files.chain, certificate.chain).unwrap();
+    fs::write(&files.key, certificate.key).unwrap();
+    BrokerSecurity::Tls(files)
+}
+
+/// Waits for a whole poll to start and finish. The page must have been loaded with [`COUNT_POLLS`].
+fn wait_for_poll(page: &BrowserPage) {
+    page.run("polls = 0");
+    wait_until("the page has polled", TIMEOUT, || {
+        let polls = page.run("return polls");
+        (polls.as_u64() >= Some(2))
+            .then_some(())
+            .ok_or_else(|| polls.to_string())
+    });
+}
+
+/// Types `filter` into the event filter, and returns the lines that match.
+fn search(page: &BrowserPage, filter: &str) -> Vec<String> {
+    page.run("filter.focus(); filter.select()");
+    page.press(filter);
+    let lines = "return [...timeline.querySelectorAll('li[data-kind] span')].map((it) => `${it.textContent} `)";
+    serde_json::from_value(page.run(lines)).unwrap()
 }
 
 /// Waits until the cells of `kind` match `expected`. A cell may briefly disappear while a slow
