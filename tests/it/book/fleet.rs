@@ -2,8 +2,8 @@
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
-use std::thread::sleep;
-use std::time::{Duration, Instant};
+use std::thread;
+use std::time::Duration;
 
 use phalanx_test_support::isolated_command;
 use tempfile::TempDir;
@@ -154,9 +154,9 @@ fn frozen_worker_serves_no_stale_value() {
     let send_reads = || Vec::from_iter(keys.iter().map(|key| send(frozen, "GET", *key, "")));
 
     frozen.stop();
-    let frozen_at = Instant::now();
+    let freeze = thread::spawn(|| thread::sleep(FREEZE));
     write_all(others, "new");
-    sleep(FREEZE.saturating_sub(frozen_at.elapsed()));
+    freeze.join().unwrap();
     // These reads race with the node's own wakeup.
     let mut reads = send_reads();
     frozen.signal("CONT");

@@ -864,15 +864,10 @@ fn browser_dashboard_keeps_selection_and_scroll_position() {
     page.emulate("light", Viewport::DESKTOP);
     visit(&page, &fixture);
     set_metadata(&fixture, 1, "zone", "east");
-    let mut changes = 0;
-    let mut change_metadata = || {
-        changes += 1;
-        set_metadata(&fixture, 1, &format!("key-{changes}"), "value");
-    };
-    (0..30).for_each(|_| change_metadata());
-    page.wait_for("#metadata summary", "31 keys");
-    page.run("document.querySelector('#metadata details').open = true; timeline.scrollTop = 100");
-    assert_eq!(page.run("return timeline.scrollTop"), 100);
+    page.wait_for("#metadata dd", "east");
+    // Shorten the list, so that it scrolls without needing many events.
+    page.run("timeline.style.maxHeight = '5rem'; timeline.scrollTop = 40");
+    assert_eq!(page.run("return timeline.scrollTop"), 40);
     let select = |selector: &str| {
         let script =
             format!("getSelection().selectAllChildren(document.querySelector({selector:?}))");
@@ -890,9 +885,13 @@ fn browser_dashboard_keeps_selection_and_scroll_position() {
 
     wait_for_poll(&page);
     let position = reading();
-    for selector in ["#timeline li:last-child span", "#metadata dd:last-child"] {
+    for (selector, key) in [
+        ("#timeline li:last-child span", "api"),
+        ("#metadata dd:last-child", "release"),
+    ] {
         let selected = select(selector);
-        change_metadata();
+        set_metadata(&fixture, 1, key, "value");
+        page.wait_for("#metadata", key);
         wait_for_poll(&page);
         assert_eq!(selection(), selected);
         assert_eq!(reading(), position);
