@@ -184,6 +184,24 @@ mod tests {
     }
 
     #[test]
+    fn expiry_follows_presented_intermediate() {
+        let [root_key, ca_key, key] = [(); 3].map(|()| TestKey::new());
+        let root = CertBuilder::ca("root", "root").self_signed(&root_key);
+        let leaf = CertBuilder::v3("a", "issuing").sign(&key, &ca_key);
+        let [old, renewed] = ["260201000000Z", "261201000000Z"].map(|not_after| {
+            let ca = CertBuilder::ca("issuing", "root").valid_until(not_after);
+            node(&[&leaf, &ca.sign(&ca_key, &root_key), &root], &key)
+        });
+        assert!(old.path_not_after() < renewed.path_not_after());
+        for files in [renewed.with_previous(&old, []), renewed] {
+            let running = files.with_credentials_of(&old);
+            assert_eq!(running.chain(), old.chain());
+            assert_eq!(running.path_not_after(), old.path_not_after());
+            assert_eq!(running.renew_by(), old.renew_by());
+        }
+    }
+
+    #[test]
     fn path_expires_with_earliest_certificate() {
         let ca_key = TestKey::new();
         let key = TestKey::new();
