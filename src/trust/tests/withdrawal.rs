@@ -109,6 +109,55 @@ fn revoked_root_withdraws_listed_certificates_below_it() {
 }
 
 #[test]
+fn peer_chain_links_listed_certificate_to_withdrawn_ca() {
+    let pki = Hierarchy::new();
+    let (root, int, sub, leaf) = (&pki.old.root, &pki.int, &pki.sub, &pki.leaf);
+    let sent = [leaf, sub, int];
+    for listed in [chain_file(&[root, sub]), chain_file(&[root, leaf, sub])] {
+        assert_eq!(pki.admit(&listed, &[], &sent), [true; 2]);
+        assert_eq!(pki.admit(&listed, &[root], &sent), [false; 2]);
+        assert_eq!(pki.admit(&listed, &[int], &sent), [false; 2]);
+    }
+    let disabled = chain_file(&[sub]) + &with_settings(root, &[], ANY);
+    assert_eq!(pki.admit(&disabled, &[], &sent), [false; 2]);
+
+    let listed = chain_file(&[root, sub]);
+    let cross = CertBuilder::ca("int", "new").sign(&pki.int_key, &pki.new.root_key);
+    let sent = [leaf, sub, int, &cross];
+    assert_eq!(pki.admit(&listed, &[root], &sent), [true; 2]);
+    let namesake = CertBuilder::ca("int", "old").sign(&TestKey::new(), &pki.old.root_key);
+    let sent = [leaf, sub, &namesake];
+    assert_eq!(pki.admit(&listed, &[root], &sent), [true; 2]);
+}
+
+/// The intermediate's signature can't be verified, so only key identifiers tell the roots apart.
+#[test]
+fn revoked_root_spares_intermediate_of_its_namesake() {
+    const ECDSA_SHA1: &[u8] = &[0x06, 7, 0x2a, 0x86, 0x48, 0xce, 0x3d, 4, 1];
+    let with_id = |id: u8| extension(&[0x55, 0x1d, 14], NonCritical, &tlv(0x04, &[id]));
+    let issuer_id = tlv(SEQUENCE, &tlv(0x80, &[2]));
+    let pki = Hierarchy::new();
+    let (root, key) = (CertBuilder::ca("old", "old"), TestKey::new());
+    let issuer = root.clone().with(with_id(2)).self_signed(&key);
+    let namesake = root.with(with_id(1)).self_signed(&pki.old.root_key);
+    let namesake_without_id = &pki.old.root;
+    let mut int = CertBuilder::ca("int", "old");
+    (int.inner_algorithm, int.outer_algorithm) = (ECDSA_SHA1, ECDSA_SHA1);
+    let int = int.with(extension(&[0x55, 0x1d, 35], NonCritical, &issuer_id));
+    let int = int.sign(&pki.int_key, &key);
+    for (roots, is_admitted) in [
+        (&[&namesake][..], true),
+        (&[namesake_without_id, &issuer], true),
+        (&[namesake_without_id], false),
+        (&[&issuer, &namesake], false),
+    ] {
+        let listed = chain_file(roots) + &chain_file(&[&int]);
+        let admitted = pki.admit(&listed, &roots[..1], &[&pki.leaf, &pki.sub]);
+        assert_eq!(admitted, [is_admitted; 2]);
+    }
+}
+
+#[test]
 fn revoked_root_needs_no_ca_flag_to_withdraw() {
     const KEY_CERT_SIGN: u8 = 0x04;
     let pki = Hierarchy::new();

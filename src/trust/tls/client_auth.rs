@@ -137,20 +137,19 @@ impl ClientCertVerifier for ClientVerifier {
         // Verify against every listed CA first, so that a failure below can only be a withdrawal.
         self.inner
             .verify_client_cert(end_entity, intermediates, now)?;
-        let mut usable = Vec::new();
-        for der in [end_entity].into_iter().chain(intermediates) {
-            let certificate =
-                ParsedCertificate::from_der(der).map_err(|_| CertificateError::BadEncoding)?;
-            if self.withdrawn.check(&certificate).is_ok() {
-                usable.push(der.clone());
-            }
-        }
-        match (&self.remaining, usable.split_first()) {
-            (Some(remaining), Some((first, intermediates))) if first == end_entity => remaining
-                .verify_client_cert(end_entity, intermediates, now)
-                .map_err(|_| CertificateError::Revoked.into()),
-            _ => Err(CertificateError::Revoked.into()),
-        }
+        let parse = |der| ParsedCertificate::from_der(der).or(Err(CertificateError::BadEncoding));
+        let client = parse(end_entity)?;
+        let sent = intermediates.iter().map(|der| parse(der));
+        let sent = sent.collect::<Result<Vec<_>, _>>()?;
+        let withdrawn = &self.withdrawn;
+        let usable = sent.iter().filter(|ca| withdrawn.check(ca).is_ok());
+        let usable: Vec<_> = usable.map(|ca| ca.der().clone()).collect();
+        let verdict = (withdrawn.check(&client))
+            .and_then(|()| withdrawn.check_above(&client, self.cas.iter(), sent.iter()));
+        let remaining = self.remaining.as_ref().filter(|_| verdict.is_ok());
+        remaining
+            .and_then(|it| it.verify_client_cert(end_entity, &usable, now).ok())
+            .ok_or_else(|| CertificateError::Revoked.into())
     }
 
     fn verify_tls12_signature(

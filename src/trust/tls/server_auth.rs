@@ -22,6 +22,7 @@ use crate::x509::signature::provider;
 #[derive(Debug)]
 pub struct ServerVerifier {
     inner: Arc<WebPkiServerVerifier>,
+    cas: Vec<ParsedCertificate>,
     withdrawn: Withdrawn,
 }
 
@@ -47,11 +48,11 @@ impl ServerVerifier {
                 found: found.to_owned(),
             })
         })?;
-        Ok(Self { inner, withdrawn })
-    }
-
-    fn is_withdrawn(&self, der: &CertificateDer<'_>) -> bool {
-        ParsedCertificate::from_der(der).is_ok_and(|it| self.withdrawn.check(&it).is_err())
+        Ok(Self {
+            inner,
+            cas,
+            withdrawn,
+        })
     }
 }
 
@@ -64,11 +65,18 @@ impl ServerCertVerifier for ServerVerifier {
         ocsp: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, rustls::Error> {
-        if self.is_withdrawn(end_entity) {
-            return Err(CertificateError::UnknownIssuer.into());
-        }
-        let usable = intermediates.iter().filter(|it| !self.is_withdrawn(it));
-        let usable: Vec<_> = usable.cloned().collect();
+        let server =
+            ParsedCertificate::from_der(end_entity).or(Err(CertificateError::BadEncoding))?;
+        let sent = intermediates.iter();
+        let sent: Vec<_> = sent
+            .flat_map(|der| ParsedCertificate::from_der(der))
+            .collect();
+        let withdrawn = &self.withdrawn;
+        (withdrawn.check(&server))
+            .and_then(|()| withdrawn.check_above(&server, self.cas.iter(), sent.iter()))
+            .or(Err(CertificateError::UnknownIssuer))?;
+        let usable = sent.iter().filter(|ca| withdrawn.check(ca).is_ok());
+        let usable: Vec<_> = usable.map(|ca| ca.der().clone()).collect();
         self.inner
             .verify_server_cert(end_entity, &usable, name, ocsp, now)
     }

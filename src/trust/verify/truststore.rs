@@ -150,6 +150,17 @@ impl Truststore {
         Ok(())
     }
 
+    /// Fails if the certificates that a peer `sent` link `anchor` to a withdrawn CA.
+    pub(crate) fn check_above<'a>(
+        &'a self,
+        anchor: &'a TrustedCertificate,
+        sent: impl Iterator<Item = &'a ParsedCertificate>,
+    ) -> Result<(), VerifyError> {
+        let listed = (self.anchors.iter()).filter(|it| anchor.is_previous || !it.is_previous);
+        let listed = listed.map(TrustedCertificate::certificate);
+        (self.withdrawn).check_above(&anchor.certificate, listed, sent)
+    }
+
     pub(crate) fn add(
         &mut self,
         certificates: impl IntoIterator<Item = ParsedCertificate>,

@@ -3,7 +3,8 @@
 //! A certificate is withdrawn by revoking its key or by disabling it in its trust settings. Since
 //! paths end at the first listed certificate, the withdrawal must also be passed down to the listed
 //! certificates below it. It applies to certificates rather than keys, so a cross-signed CA keeps
-//! working as long as one of its listed certificates is unaffected.
+//! working as long as one of its listed certificates is unaffected. A CA that the
+//! operator hasn't listed can still link the two, if the peer includes it in its chain.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,9 +12,12 @@ use super::error::VerifyError;
 use super::revocation::RevocationList;
 use super::truststore::{check_anchor_ca, is_self_signed};
 use crate::x509::certificate::ParsedCertificate;
-use crate::x509::distinguished_name::DistinguishedName;
+use crate::x509::distinguished_name::{DistinguishedName, reachable};
 use crate::x509::fingerprint::Fingerprint;
 use crate::x509::signature::{SignatureError, unusable_key, verify_issued};
+
+/// Limits the signature checks that a peer's unlisted CAs can cause.
+const LINKS_MAX: usize = 8;
 
 /// The keys and certificates that the operator has withdrawn directly.
 #[derive(Clone, Debug, Default)]
@@ -46,6 +50,30 @@ impl Withdrawn {
             return Err(VerifyError::Disabled { subject });
         }
         Ok(())
+    }
+
+    /// Fails if `certificate` would be withdrawn, had the CAs that a peer `sent` been listed too.
+    ///
+    /// This complements the [`verdicts`] on the listed certificates, which must be checked as well.
+    pub(crate) fn check_above<'a>(
+        &self,
+        certificate: &'a ParsedCertificate,
+        listed: impl Iterator<Item = &'a ParsedCertificate> + Clone,
+        sent: impl Iterator<Item = &'a ParsedCertificate>,
+    ) -> Result<(), VerifyError> {
+        let is_unlisted = |ca: &&ParsedCertificate| listed.clone().all(|it| it.der() != ca.der());
+        let unlisted: Vec<_> = sent.filter(is_unlisted).collect();
+        if unlisted.is_empty() {
+            return Ok(());
+        }
+        let known = listed.clone().chain(unlisted.iter().copied());
+        let upwards = known.map(|ca| (ca.subject(), ca.issuer()));
+        let names = reachable(vec![certificate.issuer()], upwards);
+        let is_above = |ca: &&ParsedCertificate| names.contains(&ca.subject());
+        let mut related = vec![certificate];
+        related.extend(listed.filter(is_above));
+        related.extend(unlisted.into_iter().filter(is_above).take(LINKS_MAX));
+        verdicts(&related, self).swap_remove(0)
     }
 }
 
@@ -85,7 +113,9 @@ pub(crate) fn verdicts(
             continue;
         }
         let signed: Vec<_> = named
-            .extract_if(.., |child| may_have_signed(listed[ca], listed[*child]))
+            .extract_if(.., |child| {
+                may_have_signed(listed[ca], listed[*child], listed)
+            })
             .collect();
         for &child in &signed {
             verdicts[child] = verdicts[ca].clone();
@@ -110,12 +140,29 @@ pub(crate) fn verdicts(
     verdicts
 }
 
-/// A listed certificate is trusted even if we can't verify its signature, so in that case the
-/// issuer's name has to be enough.
-fn may_have_signed(ca: &ParsedCertificate, child: &ParsedCertificate) -> bool {
+/// A listed certificate is trusted even if we can't verify its signature. The issuer's name then
+/// has to be enough, unless a namesake with another key is known to be the issuer.
+fn may_have_signed(
+    ca: &ParsedCertificate,
+    child: &ParsedCertificate,
+    listed: &[&ParsedCertificate],
+) -> bool {
+    is_issuer(ca, child).unwrap_or_else(|| {
+        let mut namesakes = listed.iter().filter(|it| it.subject() == ca.subject());
+        !namesakes.any(|it| it.spki() != ca.spki() && is_issuer(it, child) == Some(true))
+    })
+}
+
+/// Decides by the signature or, if that can't be verified, by the key identifiers. Returns `None` if
+/// those are missing too.
+fn is_issuer(ca: &ParsedCertificate, child: &ParsedCertificate) -> Option<bool> {
     match verify_issued(child, ca) {
-        Ok(()) => true,
-        Err(SignatureError::Bad) if unusable_key(ca.spki()).is_none() => false,
-        Err(_) => !child.is_self_issued(),
+        Ok(()) => Some(true),
+        Err(SignatureError::Bad) if unusable_key(ca.spki()).is_none() => Some(false),
+        Err(_) if child.is_self_issued() => Some(false),
+        Err(_) => {
+            let wanted = child.extensions().authority_key_id.as_ref()?;
+            Some(wanted == ca.extensions().subject_key_id.as_ref()?)
+        }
     }
 }

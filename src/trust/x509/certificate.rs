@@ -81,6 +81,9 @@ pub(crate) struct CertExtensions {
     /// Whether the certificate carries a CA/Browser Forum policy, meaning that anyone can get one
     /// from the same issuer. Browsers require such a policy (Baseline Requirements §7.1.6.4).
     pub(crate) is_publicly_trusted: bool,
+    pub(crate) subject_key_id: Option<Vec<u8>>,
+    /// The issuer's `subject_key_id`.
+    pub(crate) authority_key_id: Option<Vec<u8>>,
     /// The OID of an unrecognised critical extension, if any.
     pub(crate) unknown_critical: Option<String>,
 }
@@ -391,6 +394,13 @@ impl CertExtensions {
             self.has_critical_policies |= extension.critical;
         } else if extension.critical {
             self.unknown_critical = Some(oid_text(&extension.oid));
+        } else if extension.oid == SUBJECT_KEY_ID {
+            let id = Any::from_der(extension.value).ok();
+            self.subject_key_id = id.map(|(_, id)| id.data.to_vec());
+        } else if extension.oid == AUTHORITY_KEY_ID {
+            let mut fields = DerFields::of(extension.value).into_iter().flatten();
+            let id = fields.find(|field| field.tag().0 == 0);
+            self.authority_key_id = id.map(|id| id.data.to_vec());
         }
         Ok(())
     }
@@ -465,6 +475,8 @@ const PUBLIC_POLICIES: &[u8] = &[0x67, 0x81, 0x0c, 0x01];
 /// don't require any policy (RFC 5280 §6.1). policyConstraints isn't included, since it can require
 /// a policy for the whole path.
 const IGNORED_EXTENSIONS: [Oid<'static>; 2] = [oid!(2.5.29.33), oid!(2.5.29.54)];
+const SUBJECT_KEY_ID: Oid<'static> = oid!(2.5.29.14);
+const AUTHORITY_KEY_ID: Oid<'static> = oid!(2.5.29.35);
 const SUBJECT_ALT_NAME: Oid<'static> = oid!(2.5.29.17);
 const BASIC_CONSTRAINTS: Oid<'static> = oid!(2.5.29.19);
 const NAME_CONSTRAINTS: Oid<'static> = oid!(2.5.29.30);

@@ -50,3 +50,18 @@ fn display_text(name: &X509Name<'_>) -> String {
 }
 
 const TEXT_LEN_MAX: usize = 200;
+
+/// Extends `names` with every name that can be reached from them by following `links`.
+pub(crate) fn reachable<'a>(
+    mut names: Vec<&'a DistinguishedName>,
+    links: impl Iterator<Item = (&'a DistinguishedName, &'a DistinguishedName)>,
+) -> Vec<&'a DistinguishedName> {
+    let mut links: Vec<_> = links.collect();
+    let mut next = 0;
+    while let Some(&name) = names.get(next) {
+        names.extend(links.iter().filter(|it| it.0 == name).map(|it| it.1));
+        links.retain(|it| it.0 != name);
+        next += 1;
+    }
+    names
+}
