@@ -68,7 +68,8 @@ fn parse_contact(text: &str) -> Result<ContactPoint, String> {
 /// Options for the certificate's names and key.
 #[derive(Debug, clap::Args)]
 struct SubjectArgs {
-    /// Common name. {memberId} is expanded here and in --host and --spiffe.
+    /// Common name, which must contain {memberId} unless --settings is none. {memberId} is expanded
+    /// here and in --host and --spiffe.
     #[arg(long, value_name = "NAME", default_value = "node-{memberId}")]
     cn: String,
     /// Host name or IP address besides localhost (repeatable).
@@ -243,9 +244,8 @@ impl NodeCertArgs {
             };
             settings.push((row.key(role), json!(path_setting(&installed)?)));
         }
-        if let Some(rule) = self.subject.identity_rule() {
-            settings.push((table::PEER_COMMON_NAME.key(role), json!([rule])));
-        }
+        let rule = self.subject.identity_rule()?;
+        settings.push((table::PEER_COMMON_NAME.key(role), json!([rule])));
         Ok(settings)
     }
 }
@@ -270,19 +270,44 @@ impl SubjectArgs {
         }
     }
 
-    /// Returns a common name rule that binds each certificate to its member id, if `--cn` allows
-    /// for one.
-    fn identity_rule(&self) -> Option<String> {
-        let is_literal = |letter: char| letter.is_ascii_alphanumeric() || " -_.{}".contains(letter);
-        let is_bound = self.cn.contains("{memberId}") && self.cn.chars().all(is_literal);
-        let escape = |text: &str| {
-            text.replace('.', r"\.")
-                .replace('{', r"\{")
-                .replace('}', r"\}")
+    /// Returns the common name rule that binds each certificate to its member id.
+    fn identity_rule(&self) -> Result<String, CommandError> {
+        let escape = |letter: char| match letter {
+            // A variable would be split into several rules at these.
+            ',' | ';' => format!(r"\x{:02x}", u32::from(letter)),
+            _ if r"\.+*?()|[]{}^$".contains(letter) => format!(r"\{letter}"),
+            _ => letter.to_string(),
         };
-        let parts: Vec<_> = self.cn.split("{memberId}").map(escape).collect();
-        is_bound.then(|| parts.join("{memberId}"))
+        let parts = self.cn.split("{memberId}");
+        let parts: Vec<String> = parts.map(|it| it.chars().map(escape).collect()).collect();
+        let rule = parts.join("{memberId}");
+        let problem = if parts.len() == 1 {
+            "it doesn't contain {memberId}"
+        } else if self.cn.starts_with("*.") {
+            "it is a wildcard"
+        } else if !is_read_as_written(&rule) {
+            "a node would not read its whitespace, control characters or placeholders as written"
+        } else {
+            return Ok(rule);
+        };
+        Err(CommandError::usage(ErrorReport::new(
+            format!(
+                "cannot write a peerIdentity rule for --cn {:?}, since {problem}",
+                self.cn
+            ),
+            "use a name such as node-{memberId}, or pass --settings none and write the settings \
+             yourself",
+        )))
     }
+}
+
+fn is_read_as_written(rule: &str) -> bool {
+    let key = table::PEER_COMMON_NAME.key(Role::Broker);
+    let variables = [(key.variable.clone(), rule.to_owned())];
+    // Unlike the daemon's, an embedded node's rules are valid without its certificate files.
+    let loaded = phalanx_config::load_embedded(Role::Broker, None, variables.into_iter());
+    !rule.contains(needs_escaping)
+        && loaded.is_ok_and(|it| it.settings.get(&table::PEER_COMMON_NAME) == [rule])
 }
 
 /// Returns a path as a setting's value, unless a node would reject or misread it.

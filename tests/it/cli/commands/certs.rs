@@ -634,6 +634,53 @@ fn certs_commands_keep_names_and_paths_as_text() {
 }
 
 #[test]
+fn certs_node_binds_ids_or_refuses_name() {
+    let directory = tempfile::tempdir().unwrap();
+    let dir = directory.path();
+    assert_succeeds(dir, "ca ca");
+    let issue = |name: &str, out: &str| {
+        let mut command = phalanx(&[]);
+        command.args([
+            "certs",
+            "node",
+            out,
+            "--ca",
+            "ca/ca.pem",
+            "--id",
+            "0,1",
+            "--cn",
+            name,
+        ]);
+        command.current_dir(dir).output().unwrap().status.code()
+    };
+    let names = [
+        "acme/{memberId}",
+        "{memberId}@shop:1",
+        "nœud {memberId}",
+        "Acme, Inc.; {memberId}",
+        r"[a|b]+\d*?(^{memberId}$)",
+    ];
+    for (out, name) in names.into_iter().enumerate() {
+        assert_eq!(issue(name, &out.to_string()), Some(0), "{name}");
+        let inspect = format!("inspect {out}/node1.pem --config {out}/node0.yaml --id");
+        for (id, code) in [(1, 0), (2, 1)] {
+            let status = certs(dir, &format!("{inspect} {id}")).status;
+            assert_eq!(status.code(), Some(code), "{name} as {id}");
+        }
+    }
+    for name in [
+        "node-{memberid}",
+        "${memberId}",
+        "*.{memberId}",
+        "{memberId} ",
+        "a\n{memberId}",
+    ] {
+        assert_eq!(issue(name, "refused"), Some(2), "{name}");
+        assert!(!dir.join("refused").exists());
+    }
+}
+
+#[test]
 fn certs_node_refuses_list_as_one_id() {
     let directory = tempfile::tempdir().unwrap();
     for id in ["0;1;2", "0..2"] {
