@@ -10,7 +10,7 @@
 //! Access is denied by default. The exception is a server on loopback with no token configured,
 //! which accepts anonymous clients. Even then, metrics require a client certificate if
 //! `management.server.ssl.trustCertificate` is set, and on Linux only root and the node's own user
-//! may use methods other than `GET` and `HEAD`.
+//! may change the node.
 //!
 //! Loopback alone isn't enough protection, because any web page open in a local browser can send
 //! requests to it. The server therefore rejects cross-origin requests. It also rejects unknown host
@@ -27,7 +27,7 @@ use std::net::{IpAddr, SocketAddr};
 
 use axum::http::header::{AUTHORIZATION, HOST, ORIGIN};
 use axum::http::uri::Authority;
-use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, Uri};
+use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, Uri};
 use phalanx_config::AdminConfig;
 use phalanx_protocol::crypto::Token;
 use phalanx_trust::ClientHandshakeFailure;
@@ -38,6 +38,10 @@ use crate::client_user::{AcceptedSocket, ClientUser};
 
 /// Health probe paths, which never require credentials.
 pub const PROBE_PATHS: [&str; 4] = ["/startup", "/ready", "/connected", "/health"];
+/// Marks a refusal that root wouldn't have received, and holds the refused socket's address. A
+/// client that recognises its own address knows that no proxy or tunnel hides its user.
+pub const REFUSED_SOCKET: HeaderName = HeaderName::from_static("phalanx-refused-socket");
+const CERT_CHECK_PATH: &str = "/certificates/check";
 const DASHBOARD_PATH: &str = "/";
 pub(super) const METRICS_PATH: &str = "/metrics";
 
@@ -92,6 +96,15 @@ pub(super) struct HttpClientInfo {
     pub(super) has_certificate: bool,
     pub(super) addr: Option<IpAddr>,
     pub(super) socket: Option<AcceptedSocket>,
+}
+
+impl HttpClientInfo {
+    /// Returns the [`REFUSED_SOCKET`] header, if the client was denied for being the wrong user.
+    pub(super) fn refused_socket(&self, denied: DenyReason) -> Option<(HeaderName, HeaderValue)> {
+        let socket = self.socket.as_ref()?;
+        let addr = socket.client().to_string().parse().ok()?;
+        (denied == DenyReason::ForeignUser).then_some((REFUSED_SOCKET, addr))
+    }
 }
 
 /// Why a request was denied.
@@ -212,7 +225,8 @@ impl Authorizer {
         if !self.policy.anonymous_api {
             return Err(DenyReason::NoToken);
         }
-        if is_read || cfg!(not(target_os = "linux")) {
+        // Checking a certificate changes nothing, and only uses POST because it needs a body.
+        if is_read || path == CERT_CHECK_PATH || cfg!(not(target_os = "linux")) {
             return Ok(());
         }
         match client.socket.as_ref().map(AcceptedSocket::client_user) {
@@ -292,7 +306,8 @@ impl DenyReason {
                 "foreign_user",
                 ClientHandshakeFailure {
                     cause: "only root and the node's own user may change this node",
-                    remedy: "use sudo, or configure management.server.token and send it",
+                    remedy: "connect directly as one of them, or configure \
+                        management.server.token and send it",
                 },
             ),
             Self::NoToken => (
@@ -310,9 +325,9 @@ impl DenyReason {
                 StatusCode::FORBIDDEN,
                 "unknown_user",
                 ClientHandshakeFailure {
-                    cause: "cannot find the client's user in /proc/net/tcp",
-                    remedy: "connect directly as the node's user or with sudo and wait for the \
-                        response, or configure management.server.token and send it",
+                    cause: "cannot identify the client as root or the node's own user, as happens \
+                        if the client hangs up early or the node runs in a user namespace",
+                    remedy: "configure management.server.token and send it",
                 },
             ),
         }
@@ -332,7 +347,6 @@ fn authority(uri: &Uri, headers: &HeaderMap) -> Result<Option<Authority>, DenyRe
 
 #[cfg(test)]
 mod tests {
-    use axum::http::HeaderName;
     use phalanx_config::{AdminTlsConfig, ClientCertConfig};
     use phalanx_node::TokenSource;
     use phalanx_trust::Credentials;
@@ -502,6 +516,9 @@ mod tests {
         for method in [Method::DELETE, Method::PATCH, Method::POST, Method::PUT] {
             assert_eq!(decide(method), Err(DenyReason::UnknownUser));
         }
+        let (client, uri) = (HttpClientInfo::default(), Uri::from_static(CERT_CHECK_PATH));
+        let checked = authorizer.authorize(&client, &Method::POST, &uri, &HeaderMap::new());
+        assert_eq!(checked, Ok(()));
     }
 
     #[tokio::test]

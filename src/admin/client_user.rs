@@ -20,10 +20,11 @@ const OVERFLOW_UID: u32 = 65_534;
 /// Who opened a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum ClientUser {
+    /// An unprivileged user, who could act as root instead.
     Other,
     /// Root, or the user that the node runs as.
     Privileged,
-    /// The client has hung up, or the tables don't identify it.
+    /// The client has hung up, or a user namespace may be hiding that it is root.
     Unknown,
 }
 
@@ -58,6 +59,10 @@ impl AcceptedSocket {
         })
     }
 
+    pub(super) const fn client(&self) -> SocketAddr {
+        self.client
+    }
+
     /// Returns the client's user, looking it up unless an earlier request has identified it.
     pub(super) fn client_user(&self) -> ClientUser {
         match self.user.get().copied().unwrap_or_else(|| self.look_up()) {
@@ -84,9 +89,13 @@ impl AcceptedSocket {
 
 impl ClientUser {
     fn new(client_uid: u32, own_uid: u32, are_all_users_mapped: impl FnOnce() -> bool) -> Self {
-        if client_uid == OVERFLOW_UID && !are_all_users_mapped() {
+        let is_privileged = client_uid == ROOT_UID || client_uid == own_uid;
+        if is_privileged && client_uid != OVERFLOW_UID {
+            Self::Privileged
+        } else if !are_all_users_mapped() {
+            // The host's root is usually among the unmapped users, so sudo wouldn't help either.
             Self::Unknown
-        } else if client_uid == ROOT_UID || client_uid == own_uid {
+        } else if is_privileged {
             Self::Privileged
         } else {
             Self::Other
@@ -173,6 +182,7 @@ mod tests {
             (1_000, 1_000, false, Privileged),
             (1_001, 1_000, true, Other),
             (1_000, 0, true, Other),
+            (1_000, 0, false, Unknown),
             (OVERFLOW_UID, OVERFLOW_UID, true, Privileged),
             (OVERFLOW_UID, OVERFLOW_UID, false, Unknown),
         ] {

@@ -32,7 +32,7 @@ use phalanx_trust::{ServerVerifier, read_system_roots};
 
 const TOKEN_VAR: &str = "PHALANX_ADMIN_TOKEN";
 const TOKEN_FILE_VAR: &str = "PHALANX_ADMIN_TOKEN_FILE";
-const CA_VAR: &str = "PHALANX_ADMIN_CA";
+pub(super) const CA_VAR: &str = "PHALANX_ADMIN_CA";
 
 /// A management port whose host has been resolved.
 pub(super) struct Endpoint<'a> {
@@ -62,10 +62,10 @@ pub(super) async fn resolve(base: &Uri) -> Result<Endpoint<'_>, ClientError> {
     Ok(Endpoint { base, host, addrs })
 }
 
-/// Connects to a management port, using TLS for `https` URLs.
+/// Connects to a management port, using TLS for `https` URLs. Also returns our socket's address.
 pub(super) async fn open(
     endpoint: &Endpoint<'_>,
-) -> Result<SendRequest<Full<Bytes>>, ClientErrorKind> {
+) -> Result<(SendRequest<Full<Bytes>>, Option<SocketAddr>), ClientErrorKind> {
     let Endpoint {
         base,
         host,
@@ -80,18 +80,19 @@ pub(super) async fn open(
             (MANAGEMENT_SERVER_ADDRESS)";
         ClientErrorKind::NoResponse(ErrorReport::new(error.to_string(), help))
     })?;
+    let local = stream.local_addr().ok();
     let stream = SystemTcpStream::from(stream);
     let Some(config) = config else {
-        return http_handshake(stream).await;
+        return Ok((http_handshake(stream).await?, local));
     };
     let name = ServerName::try_from(host.to_owned())
         .map_err(|error| ClientErrorKind::InvalidRequest(error.to_string().into()))?;
     let secured = TlsConnector::from(config).connect(name, stream).await;
-    http_handshake(secured.map_err(|error| {
+    let secured = secured.map_err(|error| {
         let help = tls_help(&error);
         ClientErrorKind::NoResponse(ErrorReport::new(error.to_string(), help))
-    })?)
-    .await
+    })?;
+    Ok((http_handshake(secured).await?, local))
 }
 
 /// Suggests a remedy for a failed TLS handshake.

@@ -1,10 +1,13 @@
 //! Tests which local users can change a node that has no management token.
 
+use std::io::{BufRead, BufReader, Write};
+use std::net::TcpListener;
 use std::process::Command;
+use std::thread;
 
 use phalanx_test_support::{isolated_command, require, skip};
 
-use crate::cli::fixture::{BrokerFixture, BrokerSecurity, TIMEOUT, run};
+use crate::cli::fixture::{BrokerFixture, BrokerSecurity, TIMEOUT, phalanx, run};
 use crate::support::{ChildProcess, wait_until};
 
 const PHALANX: &str = env!("CARGO_BIN_EXE_phalanx");
@@ -59,7 +62,20 @@ fn only_root_and_own_user_can_change_node() {
         "leave",
     ] {
         let error = call(OTHER, words).unwrap_err();
-        assert!(error.contains("use sudo"), "{words}: {error}");
+        let command = format!(
+            "run: sudo {PHALANX} {words} --admin {}",
+            fixture.admin_url(0)
+        );
+        assert!(error.contains(&command), "{error}");
+    }
+
+    // The suggested command must work without our environment.
+    let given = format!("metadata --admin={} set role c", fixture.admin_url(0));
+    for words in ["metadata set role -- -it's", &given] {
+        let error = call(OTHER, words).unwrap_err();
+        let (_, command) = error.split_once("run: sudo ").unwrap();
+        let (code, _, error) = run(isolated_command("bash").args(["-c", command]));
+        assert_eq!(code, Some(0), "{command}: {error}");
     }
 
     // Pause the node, so that it only sees the request once Linux lists the closed socket as root's.
@@ -73,4 +89,26 @@ fn only_root_and_own_user_can_change_node() {
 
     assert_eq!(call(OWNER, "leave"), Ok(()));
     assert_eq!(broker.wait(TIMEOUT).code(), Some(0));
+}
+
+/// Through a proxy or tunnel, the node refuses a socket that isn't the command's own.
+#[test]
+fn sudo_is_only_suggested_for_direct_connection() {
+    for is_direct in [true, false] {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let admin = listener.local_addr().unwrap();
+        thread::spawn(move || {
+            let (mut stream, client) = listener.accept().unwrap();
+            let mut head = BufReader::new(&stream).lines().map_while(Result::ok);
+            head.find(String::is_empty);
+            let refused = if is_direct { client } else { admin };
+            let head = format!("HTTP/1.0 403 Forbidden\r\nphalanx-refused-socket: {refused}");
+            write!(stream, "{head}\r\n\r\n{{\"error\": \"wrong user\"}}").unwrap();
+        });
+        let mut command = phalanx(&[]);
+        command.env("PHALANX_ADMIN", admin.to_string());
+        let (_, _, error) = run(command.args(["certs", "reload"]));
+        assert!(error.contains("wrong user"), "{error}");
+        assert_eq!(error.contains("sudo"), is_direct, "{error}");
+    }
 }
