@@ -1,8 +1,7 @@
 //! Reports the node's state to systemd for `Type=notify` services. See sd_notify(3).
 //!
-//! As long as its event loop is responsive, the daemon asks for more time to start until the node is
-//! ready, and sends `WATCHDOG=1` from then on. It sends `READY=1` in between, and `STOPPING=1` when
-//! it starts to leave.
+//! The daemon sends `READY=1` once the node is ready or has waited [`READY_TIMEOUT`], `WATCHDOG=1`
+//! for as long as its event loop is responsive, and `STOPPING=1` when it starts to leave.
 
 use std::ffi::OsStr;
 #[cfg(target_os = "linux")]
@@ -13,33 +12,30 @@ use std::{env, io, process};
 
 use tokio::time::{sleep, timeout};
 
+use phalanx_common::escape_line;
 use phalanx_node::{AdminHandle, Node};
 
 /// Limits the wait for a notification, so that a stalled systemd can't delay the leave.
 const NOTIFY_TIMEOUT: Duration = Duration::from_secs(1);
-/// How often a node that isn't ready yet asks for more time.
-const EXTEND_INTERVAL: Duration = Duration::from_secs(2);
-/// Moves the startup deadline to at least 30 s from now, since the watchdog isn't running yet.
-const EXTEND_TIMEOUT: &str = "EXTEND_TIMEOUT_USEC=30000000";
+/// How long startup waits for the node to become ready. A healthy node may need its peers for much
+/// longer, but a pending start job blocks both the host's boot and `systemctl reload`.
+const READY_TIMEOUT: Duration = Duration::from_secs(20);
+/// How often the status is refreshed while the node isn't ready.
+const STATUS_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Sends the startup, readiness and watchdog notifications until the node stops.
 pub(crate) async fn watch(node: Node) {
     if env::var_os("NOTIFY_SOCKET").is_none() {
         return;
     }
-    // With `readyMembers`, a healthy node may have to wait indefinitely for its peers.
-    let extend_startup = async {
-        sleep(EXTEND_INTERVAL).await;
-        repeat_while_responsive(&node, EXTEND_TIMEOUT, EXTEND_INTERVAL).await;
-    };
-    tokio::select! {
-        Ok(()) = node.ready() => notify("READY=1").await,
-        () = extend_startup => return,
+    // The unit's own timeout may be shorter than our wait.
+    let extension = (READY_TIMEOUT * 2).as_micros();
+    notify(&format!("EXTEND_TIMEOUT_USEC={extension}")).await;
+    if let Ok(Err(_stopped)) = timeout(READY_TIMEOUT, node.ready()).await {
+        return;
     }
-    if let Some(timeout) = watchdog_timeout() {
-        // sd_watchdog_enabled(3) recommends half the timeout.
-        repeat_while_responsive(&node, "WATCHDOG=1", timeout / 2).await;
-    }
+    notify("READY=1").await;
+    tokio::join!(explain_wait(&node), feed_watchdog(&node));
 }
 
 /// Tells systemd that the node has started leaving, which may take a while.
@@ -47,12 +43,30 @@ pub(crate) async fn stopping() {
     let _ = timeout(NOTIFY_TIMEOUT, notify("STOPPING=1")).await;
 }
 
-/// Repeats a notification until the node stops. If the event loop hangs, so does the health check,
-/// and systemd restarts the node.
-async fn repeat_while_responsive(node: &Node, state: &'static str, interval: Duration) {
+/// Shows the most severe problem in `systemctl status` until the node is ready.
+async fn explain_wait(node: &Node) {
+    if node.is_ready() {
+        return;
+    }
+    loop {
+        if let Some(problem) = node.diagnosis().problems.first() {
+            notify(&format!("STATUS=not ready: {}", escape_line(&problem.text))).await;
+        }
+        if timeout(STATUS_INTERVAL, node.ready()).await.is_ok() {
+            return notify("STATUS=").await;
+        }
+    }
+}
+
+/// If the event loop hangs, so does the health check, and systemd restarts the node.
+async fn feed_watchdog(node: &Node) {
+    let Some(timeout) = watchdog_timeout() else {
+        return;
+    };
     while AdminHandle::new(node).health_check().await {
-        notify(state).await;
-        sleep(interval).await;
+        notify("WATCHDOG=1").await;
+        // sd_watchdog_enabled(3) recommends half the timeout.
+        sleep(timeout / 2).await;
     }
 }
 
@@ -66,7 +80,7 @@ fn watchdog_timeout() -> Option<Duration> {
 }
 
 /// Sends a notification, waiting for as long as systemd isn't reading.
-async fn notify(state: &'static str) {
+async fn notify(state: &str) {
     let Some(socket) = env::var_os("NOTIFY_SOCKET") else {
         return;
     };

@@ -13,7 +13,7 @@ use crate::cli::fixture::{BrokerFixture, BrokerProcess, BrokerSecurity, TIMEOUT,
 use crate::support::{ChildProcess, wait_until};
 
 const UNIT: &str = "docs/deploy/systemd/phalanx-broker.service";
-const EXTEND_TIMEOUT: &str = "EXTEND_TIMEOUT_USEC=30000000\n";
+const EXTEND_TIMEOUT: &str = "EXTEND_TIMEOUT_USEC=40000000\n";
 
 /// Starts a broker the way systemd would, and returns it along with its notification socket.
 fn start(fixture: &BrokerFixture, id: usize, watchdog: &str) -> (BrokerProcess, UnixDatagram) {
@@ -26,7 +26,7 @@ fn start(fixture: &BrokerFixture, id: usize, watchdog: &str) -> (BrokerProcess, 
     (fixture.start_with_env(id, &variables), socket)
 }
 
-/// Returns the next notification, skipping the requests for more time that a slow start causes.
+/// Returns the next notification, skipping the initial request for more time.
 fn next_notification(socket: &UnixDatagram) -> String {
     let mut notifications = std::iter::repeat_with(|| receive(socket));
     notifications.find(|text| text != EXTEND_TIMEOUT).unwrap()
@@ -83,7 +83,7 @@ fn daemon_refused_by_cluster_never_signals_systemd_readiness() {
 }
 
 #[test]
-fn daemon_extends_systemd_timeout_while_waiting_for_members() {
+fn daemon_waiting_for_members_completes_systemd_startup() {
     let fixture = BrokerFixture::new(2);
     let path = fixture.directory().join("notify");
     let socket = UnixDatagram::bind(&path).unwrap();
@@ -91,12 +91,20 @@ fn daemon_extends_systemd_timeout_while_waiting_for_members() {
     let mut variables = fixture.variables(0, &BrokerSecurity::Plain, &[0]);
     variables.push(("NOTIFY_SOCKET", path.display().to_string()));
     variables.push(("ZEEBE_BROKER_CLUSTER_READYMEMBERS", "2".to_owned()));
+    variables.push(("WATCHDOG_USEC", "2000000".to_owned()));
     let _waiting = fixture.start_with_env(0, &variables);
     assert_eq!(receive(&socket), EXTEND_TIMEOUT);
-    assert_eq!(receive(&socket), EXTEND_TIMEOUT);
+    assert_eq!(receive(&socket), "READY=1\n");
+    let wait_for = |prefix: &str| {
+        let mut notifications = std::iter::repeat_with(|| receive(&socket)).take(100);
+        notifications.find(|it| it.starts_with(prefix)).unwrap()
+    };
+    let status = wait_for("STATUS=not ready: ");
+    assert!(status.contains("readyMembers"), "{status}");
+    wait_for("WATCHDOG=1\n");
 
     let _peer = fixture.start(1, &BrokerSecurity::Plain);
-    assert_eq!(next_notification(&socket), "READY=1\n");
+    wait_for("STATUS=\n");
 }
 
 #[test]
@@ -204,6 +212,34 @@ fn systemd_reload_fails_on_valid_file_that_the_node_rejects() {
     assert!(service.reloads(&broker, "revoked.txt", &entry));
     assert!(!service.reloads(&broker, "revoked.txt", "# The entry has been lost.\n"));
     assert!(service.reloads(&broker, "revoked.txt", &entry));
+}
+
+/// systemd rereads the environment file for each reload command, but the node keeps its variables.
+#[test]
+fn systemd_reload_fails_on_new_protection_in_environment() {
+    const TOKEN: &str = "8d6bff1b2c0e4a7f93";
+    for management_token in [None, Some(TOKEN)] {
+        let (mut service, broker) = Service::start(management_token);
+        for (name, value, is_enforced) in [
+            ("ZEEBE_BROKER_CLUSTER_TOKEN", TOKEN, false),
+            ("MANAGEMENT_SERVER_TOKEN", "4a7f938d6bff1b2c0e", false),
+            (
+                "ZEEBE_BROKER_NETWORK_SECURITY_PEERIDENTITY_COMMONNAME",
+                "node-0",
+                false,
+            ),
+            (
+                "ZEEBE_BROKER_CLUSTER_MEMBERSHIP_FAILURETIMEOUT",
+                "20s",
+                true,
+            ),
+        ] {
+            service.variables.push((name.to_owned(), value.to_owned()));
+            let reloads = service.reloads(&broker, "revoked.txt", "# No entries.\n");
+            assert_eq!(reloads, is_enforced, "{name}");
+            service.variables.pop();
+        }
+    }
 }
 
 /// systemd doesn't reset the backoff when a restart succeeds, so every crash ends up at the maximum.
