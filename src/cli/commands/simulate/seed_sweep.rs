@@ -164,7 +164,7 @@ fn run_job(job: &SeedRun) -> SeedRunResult {
     let stopped_at = outcome
         .failure
         .as_ref()
-        .map_or(runner.elapsed(), |it| it.at);
+        .map_or_else(|| runner.elapsed(), |it| it.at);
     let impacts = fault_impacts(&case, runner.network().transcript(), stopped_at);
     let page = job
         .page

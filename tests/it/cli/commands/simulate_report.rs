@@ -616,7 +616,9 @@ fn browser_report_address_describes_the_view() {
         page.go_back();
         assert_eq!(page.address(), *address);
         wait_until("the view is restored", Duration::from_secs(60), || {
-            (view() == *seen).then_some(()).ok_or(address.clone())
+            (view() == *seen)
+                .then_some(())
+                .ok_or_else(|| address.clone())
         });
     }
 
