@@ -879,7 +879,10 @@ fn browser_dashboard_keeps_selection_and_scroll_position() {
         page.run(
             "const top = (element) => Math.round(element.getBoundingClientRect().top);
             const line = [...timeline.children].find((line) => top(line) >= top(timeline));
-            return [line.textContent, top(line) - top(timeline)]",
+            const offset = top(line) - top(timeline);
+            window.firstOffset ??= offset;
+            // Lines have fractional heights, but the list scrolls by whole pixels.
+            return [line.textContent, Math.abs(offset - firstOffset) <= 3]",
         )
     };
 
