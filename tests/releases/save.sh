@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
-# Saves one of each kind of file that a release's commands write. `tests/it/cli/saved_files.rs` checks
-# that the current binary still opens them, so never edit or regenerate an existing directory.
+# Saves one of each kind of file that a release's commands write, and some that users write themselves.
+# `tests/it/cli/saved_files.rs` checks that the current binary still opens them, so never edit or
+# regenerate an existing directory.
 #
 #   faketime 2025-01-01 tests/releases/save.sh BINARY tests/releases/VERSION
 #
@@ -42,3 +43,32 @@ END
 "$phalanx" simulate failing.yaml || [ $? = 1 ]
 rm failing.yaml
 test -s failing-seed-1-shrunk.yaml
+
+# Windows PowerShell saves text as UTF-16 with a byte order mark and CRLF.
+as_utf16() { printf '\xff\xfe'; sed 's/$/\r/' | iconv -f UTF-8 -t UTF-16LE; }
+as_utf16 <revoked.txt >windows-revoked.txt
+as_utf16 >windows.yaml <<'END'
+zeebe.broker.cluster:
+  clusterName: Zürich
+  membership:
+    gossipInterval: PT0.5S
+    failureTimeout: PT1M30S
+  metadata:
+    rack: r1
+    dsn: jdbc:sqlserver://db;databaseName=shop
+---
+END
+"$phalanx" config check --config windows.yaml --settings-only
+
+cat >reachability.yaml <<'END'
+duration: PT1M
+nodes: {count: 5}
+timeline:
+  - {at: 10s, partition: [n1..n4, n5], for: PT30S}
+expect:
+  always:
+    - {reachability: {who: n1..n4, as: connected}, from: 5s}
+  eventually:
+    - {within: 25s, reachability: {who: n5, as: cut_off}}
+END
+"$phalanx" simulate reachability.yaml

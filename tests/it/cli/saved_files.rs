@@ -1,4 +1,4 @@
-//! Checks that the files written by each earlier release's commands still open, with nothing lost.
+//! Checks that the files that each earlier release wrote or read still open, with nothing lost.
 //!
 //! `tests/releases/save.sh` wrote them. The CA and node certificates are valid for a century.
 
@@ -23,6 +23,14 @@ impl SavedFiles {
         releases.retain(|path| path.is_dir());
         assert!(!releases.is_empty(), "tests/releases has no release");
         releases.iter().map(|path| Self::copy(path)).collect()
+    }
+
+    /// Returns the releases that saved `file`, whose form the earliest ones couldn't read.
+    fn with(file: &str) -> Vec<Self> {
+        let mut releases = Self::of_every_release();
+        releases.retain(|files| files.0.path().join(file).exists());
+        assert!(!releases.is_empty(), "no release has saved {file}");
+        releases
     }
 
     fn copy(release: &Path) -> Self {
@@ -52,6 +60,20 @@ impl SavedFiles {
             command.args(["--config", settings]);
         }
         command
+    }
+
+    /// Returns the values that `file` sets, by the last part of their key.
+    fn explicit_settings(&self, file: &str, section: &str) -> Value {
+        let show = format!("config show --section {section} --format json");
+        let shown = succeed(self.command_with(file, &show));
+        let mut loaded = json!({});
+        for entry in serde_json::from_str::<Vec<Value>>(&shown).unwrap() {
+            if entry["source"]["kind"] != "default" {
+                let (_, key) = entry["key"].as_str().unwrap().rsplit_once('.').unwrap();
+                loaded[key] = entry["value"].clone();
+            }
+        }
+        loaded
     }
 
     fn spawn(&self, settings: &str, args: &str) -> ChildProcess {
@@ -94,17 +116,52 @@ fn saved_settings_keep_every_value() {
                 expected[key] = value.clone();
             }
 
-            let show = format!("config show --section {section} --format json");
-            let shown = succeed(files.command_with(file, &show));
-            let mut loaded = json!({});
-            for entry in serde_json::from_str::<Vec<Value>>(&shown).unwrap() {
-                if entry["source"]["kind"] != "default" {
-                    let (_, key) = entry["key"].as_str().unwrap().rsplit_once('.').unwrap();
-                    loaded[key] = entry["value"].clone();
-                }
-            }
+            let loaded = files.explicit_settings(file, section);
             assert_eq!(loaded, expected, "{file}");
         }
+    }
+}
+
+#[test]
+fn saved_utf16_settings_keep_every_value() {
+    for files in SavedFiles::with("windows.yaml") {
+        let expected = json!({
+            "clusterName": "Zürich",
+            "gossipInterval": "500ms",
+            "failureTimeout": "90s",
+            "metadata[0]": "rack=r1",
+            "metadata[1]": "dsn=jdbc:sqlserver://db;databaseName=shop",
+        });
+        assert_eq!(files.explicit_settings("windows.yaml", "broker"), expected);
+    }
+}
+
+#[test]
+fn saved_utf16_revocations_still_apply() {
+    for files in SavedFiles::with("windows-revoked.txt") {
+        for (id, is_revoked) in [(1, true), (2, false)] {
+            let inspect = format!("certs inspect node{id}.pem --id {id}");
+            let mut command = files.command_with("node0.yaml", &inspect);
+            let list = "ZEEBE_BROKER_NETWORK_SECURITY_REVOKEDCERTIFICATESPATH";
+            let (code, output, errors) = run(command.env(list, "windows-revoked.txt"));
+            let shown = output + &errors;
+            assert_eq!(code != Some(0), is_revoked, "{shown}");
+            assert_eq!(shown.contains("CertificateRevoked"), is_revoked, "{shown}");
+        }
+    }
+}
+
+#[test]
+fn saved_scenario_still_checks_reachability() {
+    for files in SavedFiles::with("reachability.yaml") {
+        let simulate = "simulate reachability.yaml --no-shrink";
+        succeed(files.command(simulate));
+
+        let file = files.0.path().join("reachability.yaml");
+        fs::write(&file, read_file(&file).replace("who: n5", "who: n1")).unwrap();
+        let (code, _, errors) = run(&mut files.command(simulate));
+        assert_eq!(code, Some(1), "{errors}");
+        assert!(errors.contains("expect.eventually[0]"), "{errors}");
     }
 }
 
