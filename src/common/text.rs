@@ -1,50 +1,45 @@
-//! Decodes the text files that users give us.
+//! Reads and decodes the text files that users give us.
 
-use std::borrow::Cow;
-use std::io;
+use std::fs::File;
+use std::io::{self, Read};
 
-/// The result of [`decode_text`].
-pub struct DecodedText<'a> {
-    /// The text, without its byte order mark.
-    pub text: Cow<'a, str>,
-    /// Whether any malformed bytes were replaced with U+FFFD.
-    pub is_lossy: bool,
-}
+use zeroize::Zeroizing;
 
-/// Decodes a file's contents as UTF-8, or as UTF-16 if a byte order mark says so.
-#[must_use]
-pub fn decode_text(bytes: &[u8]) -> DecodedText<'_> {
-    let (text, _, is_lossy) = encoding_rs::UTF_8.decode(bytes);
-    DecodedText { text, is_lossy }
-}
-
-/// Checks that no UTF-8 has been appended to a UTF-16 file, as a shell's `>>` would do.
-///
-/// The appended text would decode as CJK characters, which go unnoticed at the end of a comment.
+/// Reads a whole file, which may be a pipe or contain secrets.
 ///
 /// # Errors
 ///
-/// Returns an error if a UTF-16 file contains a setting, a hash or a final line in UTF-8.
-pub fn check_encoding(bytes: &[u8]) -> io::Result<()> {
-    if !matches!(bytes, [0xff, 0xfe, ..] | [0xfe, 0xff, ..]) {
-        return Ok(());
+/// Fails with [`io::ErrorKind::FileTooLarge`] after `len_max` bytes, in case the file is something
+/// endless like `/dev/zero`.
+pub fn read_limited(file: &File, len_max: u64) -> io::Result<Zeroizing<Vec<u8>>> {
+    /// Enough for a token or password from a pipe, whose length is unknown.
+    const CAPACITY_MIN: u64 = 4 << 10;
+    // Allocate up front, since growing the buffer would leave a copy of a secret in memory.
+    let capacity = file.metadata()?.len().max(CAPACITY_MIN).min(len_max);
+    let mut bytes = Zeroizing::new(Vec::with_capacity(capacity as usize + 1));
+    if file.take(len_max + 1).read_to_end(&mut bytes)? as u64 > len_max {
+        let text = match len_max >> 20 {
+            0 => format!("the file is larger than {len_max} bytes"),
+            mebibytes => format!("the file is larger than {mebibytes} MiB"),
+        };
+        return Err(io::Error::new(io::ErrorKind::FileTooLarge, text));
     }
-    // Real CJK text also contains runs of printable bytes, so a run alone proves nothing.
-    let ends_run = |byte: &u8| !(b' '..=b'~').contains(byte);
-    let is_setting = |run: &[u8]| run.len() >= 6 && run.windows(2).any(|pair| pair == b": ");
-    let is_hash = |word: &[u8]| word.len() >= 64;
-    let last_run = bytes.trim_ascii_end().rsplit(ends_run).next();
-    let has_utf8 = bytes.split(ends_run).any(is_setting)
-        || bytes
-            .split(|byte| !byte.is_ascii_hexdigit() && *byte != b':')
-            .any(is_hash)
-        || (bytes.ends_with(b"\n") && last_run.is_some_and(|run| run.len() >= 4));
-    if has_utf8 {
-        let text = "UTF-8 text was appended to this UTF-16 file; save it as UTF-8 and add the \
-                    text again";
-        return Err(io::Error::new(io::ErrorKind::InvalidData, text));
-    }
-    Ok(())
+    Ok(bytes)
+}
+
+/// Decodes a file's contents as UTF-8, or as UTF-16 if a byte order mark says so.
+///
+/// Malformed bytes become U+FFFD, which each format ignores in a comment and refuses in a value.
+#[must_use]
+pub fn decode_text(bytes: &[u8]) -> String {
+    let (text, ..) = encoding_rs::UTF_8.decode(bytes);
+    text.into_owned()
+}
+
+/// Strips whitespace and byte order marks, which can start any line once files are concatenated.
+#[must_use]
+pub fn trim_line(line: &str) -> &str {
+    line.trim_matches(|c: char| c.is_whitespace() || c == '\u{feff}')
 }
 
 #[cfg(test)]
@@ -60,27 +55,12 @@ mod tests {
             b"\xfe\xff\0a\0\xe9",
         ];
         for file in files {
-            let decoded = decode_text(file);
-            assert_eq!((&*decoded.text, decoded.is_lossy), ("aé", false));
+            assert_eq!(decode_text(file), "aé");
         }
     }
 
     #[test]
-    fn utf8_appended_to_utf16_is_refused() {
-        let text = "\u{feff}a: b\n# 已吊销的密钥 › ここにかいてください ════════\n# 以上";
-        for unit in [u16::to_le_bytes, u16::to_be_bytes] {
-            let file: Vec<u8> = text.encode_utf16().flat_map(unit).collect();
-            check_encoding(&file).unwrap();
-            for appended in ["enabled: true", "\n- n1\r\n", &"0f".repeat(32)] {
-                check_encoding(appended.as_bytes()).unwrap();
-                check_encoding(&[&file, appended.as_bytes()].concat()).expect_err(appended);
-            }
-        }
-    }
-
-    #[test]
-    fn malformed_bytes_are_reported() {
-        let decoded = decode_text(b"a\xe9");
-        assert_eq!((&*decoded.text, decoded.is_lossy), ("a\u{fffd}", true));
+    fn malformed_bytes_are_replaced() {
+        assert_eq!(decode_text(b"a\xe9"), "a\u{fffd}");
     }
 }

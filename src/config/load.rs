@@ -1,18 +1,19 @@
 //! Loads a configuration by reading each source, resolving the settings and validating the result.
 
 use std::path::{self, Path};
-use std::sync::Arc;
 
 use crate::admin::AdminConfig;
+use crate::consumer::Consumer;
 use crate::diagnostic::{ConfigError, Diagnostic, Diagnostics};
-use crate::schema::{Setting, SettingSpec};
-use crate::settings::ResolvedSettings;
-use crate::source::origin::SettingSource;
-use crate::source::read_text;
-use crate::source::reader::{self, ConfigSourceReader, EnvVars, FlagValue, RawSettingValue};
+use crate::origin::SettingSource;
+use crate::schema::SettingSpec;
+use crate::settings::{ResolvedSettings, Setting};
+use crate::source::layer::Layer;
+use crate::source::reader::SourceReader;
 use crate::source::yaml::{self, YamlNode, YamlSyntaxError};
-use crate::validate;
+use crate::source::{FlagValue, read_text};
 use crate::value::kind::ValueKind;
+use crate::{lint, validate};
 use phalanx_gossip::member::Role;
 use phalanx_node::NodeConfig;
 
@@ -45,7 +46,7 @@ impl LoadedConfig {
             let file = setting.values().next()?.as_text()?;
             let file = path::absolute(file).unwrap_or_else(|_| file.into());
             let text = format!("file {} does not exist", file.display());
-            (!file.exists()).then(|| Diagnostic::new(Some(key), &setting.source, text, ""))
+            (!file.exists()).then(|| Diagnostic::new(key, &setting.source, text, ""))
         };
         self.settings.iter().filter_map(missing).collect()
     }
@@ -91,7 +92,7 @@ pub fn load_with_flags(
     environment: impl Iterator<Item = (String, String)>,
     flags: &[FlagValue],
 ) -> Result<LoadedConfig, ConfigError> {
-    read_sources(section, file, environment, flags, Diagnostics::default())
+    load_file(section, Consumer::Daemon, file, environment, flags)
 }
 
 /// Like [`load`], but for an application, which may supply the credentials afterwards.
@@ -105,11 +106,7 @@ pub fn load_embedded(
     file: Option<&Path>,
     environment: impl Iterator<Item = (String, String)>,
 ) -> Result<LoadedConfig, ConfigError> {
-    let diagnostics = Diagnostics {
-        is_embedded: true,
-        ..Diagnostics::default()
-    };
-    read_sources(section, file, environment, &[], diagnostics)
+    load_file(section, Consumer::Application, file, environment, &[])
 }
 
 /// Like [`load`], but only returns a broker's explicit membership settings, including
@@ -123,11 +120,13 @@ pub fn load_membership(
     file: &Path,
     environment: impl Iterator<Item = (String, String)>,
 ) -> Result<(Vec<MembershipSetting>, Vec<Diagnostic>), ConfigError> {
-    let diagnostics = Diagnostics {
-        is_used: Some(SettingSpec::affects_detection),
-        ..Diagnostics::default()
-    };
-    let loaded = read_sources(Role::Broker, Some(file), environment, &[], diagnostics)?;
+    let loaded = load_file(
+        Role::Broker,
+        Consumer::Detector,
+        Some(file),
+        environment,
+        &[],
+    )?;
     let settings = loaded
         .settings
         .iter()
@@ -153,21 +152,6 @@ pub struct MembershipSetting {
     pub source: SettingSource,
 }
 
-fn read_sources(
-    section: Role,
-    file: Option<&Path>,
-    environment: impl Iterator<Item = (String, String)>,
-    flags: &[FlagValue],
-    mut diagnostics: Diagnostics,
-) -> Result<LoadedConfig, ConfigError> {
-    let variables = environment.collect();
-    let from_file = match file {
-        Some(file) => read_trees(section, file, &[&parse_file(file)?], &mut diagnostics),
-        None => Vec::new(),
-    };
-    resolve(section, &from_file, &variables, flags, diagnostics)
-}
-
 /// Like [`load`], but reads already parsed mappings from anywhere in `file`, with later mappings
 /// overriding earlier ones.
 ///
@@ -179,55 +163,57 @@ pub fn load_mappings(
     mappings: &[&YamlNode],
     environment: impl Iterator<Item = (String, String)>,
 ) -> Result<LoadedConfig, ConfigError> {
-    let mut diagnostics = Diagnostics {
-        is_scenario: true,
-        ..Diagnostics::default()
-    };
-    let variables = environment.collect();
-    let from_file = read_trees(section, file, mappings, &mut diagnostics);
-    resolve(section, &from_file, &variables, &[], diagnostics)
+    let trees = mappings.iter().map(|root| (file, *root));
+    load_trees(section, Consumer::Scenario, trees, environment, &[])
 }
 
-fn resolve(
-    section: Role,
-    from_file: &[RawSettingValue],
-    variables: &EnvVars,
+fn load_file(
+    role: Role,
+    consumer: Consumer,
+    file: Option<&Path>,
+    environment: impl Iterator<Item = (String, String)>,
     flags: &[FlagValue],
-    mut diagnostics: Diagnostics,
 ) -> Result<LoadedConfig, ConfigError> {
-    let from_environment = reader::read_variables(variables, section, &mut diagnostics);
-    let from_flags = reader::read_flags(flags, section, &mut diagnostics);
-    // A flag replaces the matching variable even if the flag is blank.
-    let has_flag = |raw: &RawSettingValue| from_flags.iter().any(|it| it.key.path == raw.key.path);
-    let mut overrides = from_environment;
-    overrides.retain(|raw| !has_flag(raw));
-    overrides.extend(from_flags);
-    let settings = ResolvedSettings::resolve(section, from_file, &overrides, &mut diagnostics);
-    diagnostics.report_unknown(section, &settings);
-    diagnostics.check_other_role(section, &settings);
-    validate::check_sources(section, &mut diagnostics);
-    diagnostics.discard_unused();
+    let root = file.map(parse_file).transpose()?;
+    load_trees(role, consumer, file.zip(root.as_ref()), environment, flags)
+}
+
+fn load_trees<'a>(
+    role: Role,
+    consumer: Consumer,
+    trees: impl IntoIterator<Item = (&'a Path, &'a YamlNode)>,
+    environment: impl Iterator<Item = (String, String)>,
+    flags: &[FlagValue],
+) -> Result<LoadedConfig, ConfigError> {
+    let mut diagnostics = Diagnostics::default();
+    let mut reader = SourceReader::new(role, &mut diagnostics);
+    let mut from_file = Layer::default();
+    for (file, root) in trees {
+        from_file.merge(reader.read_tree(file, root));
+    }
+    let mut overrides = reader.read_variables(environment);
+    overrides.override_with(reader.read_flags(flags));
+    let leftovers = reader.finish();
+
+    let settings = ResolvedSettings::resolve(role, &from_file, &overrides, &mut diagnostics);
+    lint::check(role, consumer, &settings, &leftovers, &mut diagnostics);
+    diagnostics.discard_unused(consumer);
     let source_warnings = diagnostics.warnings.len();
-    let (node, admin) = validate::build_config(section, &settings, &mut diagnostics);
-    diagnostics.discard_unused();
-    let Diagnostics {
-        errors,
-        mut warnings,
-        ..
-    } = diagnostics;
-    if errors.is_empty() {
+    let (node, admin) = validate::build_config(role, consumer, &settings, &mut diagnostics);
+    diagnostics.discard_unused(consumer);
+    if diagnostics.errors.is_empty() {
         return Ok(LoadedConfig {
             node,
             admin,
             settings,
-            warnings,
+            warnings: diagnostics.warnings,
         });
     }
     // Validation substituted defaults for the invalid values, so its warnings would be misleading.
-    warnings.truncate(source_warnings);
+    diagnostics.warnings.truncate(source_warnings);
     Err(ConfigError::Settings {
-        problems: errors,
-        warnings,
+        problems: diagnostics.errors,
+        warnings: diagnostics.warnings,
     })
 }
 
@@ -250,20 +236,5 @@ fn parse_file(file: &Path) -> Result<YamlNode, ConfigError> {
         line: at.line,
         column: at.column,
         message,
-    })
-}
-
-/// Merges the settings from several trees in `file`, with later trees taking precedence.
-fn read_trees(
-    section: Role,
-    file: &Path,
-    roots: &[&YamlNode],
-    diagnostics: &mut Diagnostics,
-) -> Vec<RawSettingValue> {
-    let file = Arc::from(file);
-    roots.iter().fold(Vec::new(), |base, root| {
-        let reader = ConfigSourceReader::new(section, diagnostics);
-        let values = reader.read_tree(root, |at| SettingSource::file(&file, at));
-        reader::overlay(values, base)
     })
 }

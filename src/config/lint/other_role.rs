@@ -1,83 +1,89 @@
 //! Detects protections that are configured only for the other role. Brokers and gateways often
 //! share a file, but neither inherits the other's settings.
 
-use super::wording::suggestion;
-use crate::diagnostic::{Diagnostic, Diagnostics};
+use crate::consumer::Consumer;
+use crate::diagnostic::Diagnostics;
 use crate::schema::{SettingKey, table};
 use crate::settings::ResolvedSettings;
-use crate::source::origin::SettingSource;
+use crate::source::reader::{Leftovers, OtherRoleValue};
 use crate::value::kind::ValueKind;
 use phalanx_gossip::member::Role;
 
-/// A protection that has been enabled for the other role.
-#[derive(Debug)]
-pub(crate) struct OtherRoleProtection {
-    /// The other role's key.
-    key: &'static SettingKey,
-    source: SettingSource,
-}
+/// Reports the other role's protections that `role` neither has nor declines.
+///
+/// This is an error if the protection would decide who may join, and otherwise a warning.
+pub(super) fn check(
+    role: Role,
+    consumer: Consumer,
+    settings: &ResolvedSettings,
+    leftovers: &Leftovers,
+    diagnostics: &mut Diagnostics,
+) {
+    let switch = settings.setting(&table::TLS_ENABLED);
+    let may_have_tls = settings.get(&table::TLS_ENABLED)
+        || (consumer == Consumer::Application && !switch.is_explicit());
+    let values = &leftovers.other_role;
+    let has_switch = switch.is_explicit() || values.iter().any(|it| it.key.is_tls_switch());
+    // Without a switch, credentials ask for TLS, and one error is enough for them all.
+    let mut protections = protections(values);
+    let credential = protections.iter().find(|it| it.key.is_credential());
+    let credential = credential.copied().filter(|_| !has_switch);
+    protections.retain(|it| !it.key.is_credential());
 
-impl Diagnostics {
-    /// Records one of the other role's values if it enables a protection.
-    pub(crate) fn note_other_role(
-        &mut self,
-        key: &'static SettingKey,
-        value: &str,
-        source: &SettingSource,
-    ) {
-        let value = value.trim();
-        let has_token = key.spec.kind == ValueKind::ContactPoint && value.contains('@');
-        let is_protection = key.guards_access() || key.is_tls_setup();
-        let has_value = || !["", "[]"].contains(&value) && !key.is_default(value);
-        if has_token || (is_protection && has_value()) {
-            // Variables are read last, and take precedence.
-            self.other_role.retain(|known| !known.key.is(key.spec));
-            let source = source.clone();
-            self.other_role.push(OtherRoleProtection { key, source });
+    for OtherRoleValue { key, source, .. } in protections.into_iter().chain(credential) {
+        let own = match key.spec.kind {
+            ValueKind::ContactPoint => table::TOKEN.key(role),
+            _ if key.is_credential() => switch.key,
+            _ => key.spec.key(role),
+        };
+        // A default in the file may be left over from a template, so it can't decline what a
+        // variable asks for.
+        let is_declined = settings.alternatives(own).any(|setting| {
+            setting.source.is_variable() || (setting.source.is_file() && source.is_file())
+        });
+        if is_declined || settings.restricts(own) {
+            continue;
+        }
+        let text = format!("applies to the other role, so this {role} ignores it");
+        let remedy = format!("set {} too, {}", own.spelled_like(source), way_out(own));
+        let admits_strangers = own.is_admission() && settings.enforces(own, may_have_tls);
+        if own.is_tls_switch() || (admits_strangers && consumer != Consumer::Scenario) {
+            diagnostics.error(*key, source, text, remedy);
+        } else {
+            diagnostics.warning(*key, source, text, remedy);
         }
     }
 
-    /// Reports the other role's protections that `role` neither has nor declines.
-    ///
-    /// This is an error if the protection would decide who may join, and otherwise a warning.
-    pub(crate) fn check_other_role(&mut self, role: Role, settings: &ResolvedSettings) {
-        let may_have_tls = settings.get(&table::TLS_ENABLED)
-            || (self.is_embedded && !settings.setting(&table::TLS_ENABLED).is_explicit());
-        let mut protections = std::mem::take(&mut self.other_role);
-        // Credentials ask for TLS just as the switch does, and one error is enough for them all.
-        let mut is_settled = settings.setting(&table::TLS_ENABLED).is_explicit()
-            || protections.iter().any(|it| it.key.is_tls_switch());
-        protections
-            .retain(|it| !it.key.is_credential() || !std::mem::replace(&mut is_settled, true));
-        for OtherRoleProtection { key, source } in protections {
-            let own = match key.spec.kind {
-                ValueKind::ContactPoint => table::TOKEN.key(role),
-                _ if key.is_credential() => table::TLS_ENABLED.key(role),
-                _ => key.spec.key(role),
-            };
-            // A default in the file may be left over from a template, so it can't decline what a
-            // variable asks for.
-            let is_declined = settings.alternatives(own).any(|setting| {
-                setting.source.is_variable() || (setting.source.is_file() && source.is_file())
-            });
-            if is_declined || settings.restricts(own) {
-                continue;
-            }
-            let text = format!("applies to the other role, so this {role} ignores it");
-            let name = suggestion(&source, own);
-            let remedy = match own.default {
-                "" if own.spec.is_list => format!("set {name} too, if only to []"),
-                "" => format!("set {name} too, or configure the roles separately"),
-                default => format!("set {name} too, if only to {default}"),
-            };
-            let problem = Diagnostic::new(Some(key), &source, text, remedy);
-            let admits_strangers = own.is_admission() && settings.enforces(own, may_have_tls);
-            // A scenario may leave a role unprotected to see what happens.
-            if own.is_tls_switch() || (admits_strangers && !self.is_scenario) {
-                self.errors.push(problem);
-            } else {
-                self.warnings.push(problem);
-            }
+    if let Some(first) = values.first().filter(|_| !leftovers.has_own_role) {
+        let other = first.key.section.expect("both roles read a shared key");
+        let text = format!(
+            "this setting applies to the other role, and nothing is set under zeebe.{role}"
+        );
+        let remedy = format!("did you mean to start a {other}?");
+        diagnostics.warning(None, &first.source, text, remedy);
+    }
+}
+
+/// Returns the value with the highest precedence for each key that enables a protection.
+fn protections(values: &[OtherRoleValue]) -> Vec<&OtherRoleValue> {
+    let mut protections = Vec::<&OtherRoleValue>::new();
+    for value in values {
+        let (key, text) = (value.key, value.value.expose().trim());
+        let has_token = key.spec.kind == ValueKind::ContactPoint && text.contains('@');
+        let is_protection = has_token || key.guards_access() || key.is_tls_setup();
+        if is_protection && !["", "[]"].contains(&text) {
+            protections.retain(|known| !known.key.is(key.spec));
+            protections.extend((!key.is_default(text)).then_some(value));
         }
+    }
+    protections
+}
+
+/// Says how to go without the protection that `key` configures.
+fn way_out(key: &SettingKey) -> String {
+    match key.default {
+        "" if key.spec.is_list => "if only to []".to_owned(),
+        "" => "or configure the roles separately".to_owned(),
+        default => format!("if only to {default}"),
     }
 }

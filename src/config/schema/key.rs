@@ -1,13 +1,12 @@
-//! [`SettingKey`] describes a setting, and [`Setting`] adds its parsed value.
+//! A setting's key for one role, and what is at stake if it loses its value.
 
 use std::{fmt, ptr};
 
 use super::row::{Group, Sensitivity, SettingSpec};
 use super::table;
-use crate::lint::wording::suggestion;
-use crate::source::origin::SettingSource;
+use crate::origin::SettingSource;
 use crate::spelling::variable;
-use crate::value::kind::{SettingValue, ValueKind};
+use crate::value::kind::ValueKind;
 use phalanx_gossip::member::Role;
 
 /// A configuration key, formed by combining a row of the settings table with a prefix.
@@ -24,17 +23,6 @@ pub struct SettingKey {
     pub default: &'static str,
     /// The table row that defines this key.
     pub spec: &'static SettingSpec,
-}
-
-/// A key together with its parsed value and where that value came from.
-#[derive(Clone, Debug)]
-pub struct Setting {
-    /// The key's definition in the schema.
-    pub key: &'static SettingKey,
-    /// The value or list elements, each with its own source. Empty if the setting has no value.
-    pub values: Vec<(SettingValue, SettingSource)>,
-    /// Where the value came from. For a list, this is the first element's source.
-    pub source: SettingSource,
 }
 
 impl SettingKey {
@@ -83,6 +71,14 @@ impl SettingKey {
         format!("{list}{}", self.spec.kind)
     }
 
+    /// Spells the key as a variable or a path, matching the style used at `source`.
+    pub(crate) fn spelled_like(&self, source: &SettingSource) -> &str {
+        match source {
+            SettingSource::Environment { variable } if !variable.contains('.') => &self.variable,
+            _ => &self.path,
+        }
+    }
+
     pub(crate) fn is_read_by(&self, section: Role) -> bool {
         self.section.is_none_or(|owner| owner == section)
     }
@@ -94,6 +90,11 @@ impl SettingKey {
 
     pub(crate) fn is_join_token(&self) -> bool {
         self.is(&table::TOKEN) || self.is(&table::TOKEN_FILE)
+    }
+
+    /// Returns whether the key supplies the join token or the management token.
+    pub(crate) fn is_token(&self) -> bool {
+        self.is_join_token() || self.is(&table::ADMIN_TOKEN) || self.is(&table::ADMIN_TOKEN_FILE)
     }
 
     pub(crate) const fn is_identity_rule(&self) -> bool {
@@ -149,38 +150,5 @@ impl fmt::Display for SettingKey {
     /// Writes the dotted path followed by the variable name.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} ({})", self.path, self.variable)
-    }
-}
-
-impl Setting {
-    /// Returns whether the setting has a value, which may be its default.
-    #[must_use]
-    pub fn is_set(&self) -> bool {
-        !self.values.is_empty()
-    }
-
-    /// Returns the name under which the user configured this setting. If they didn't, the name is
-    /// spelt in the same style as `context`.
-    pub(crate) fn name(&self, context: &SettingSource) -> &str {
-        match &self.source {
-            SettingSource::Default => suggestion(context, self.key),
-            SettingSource::File { .. } => &self.key.path,
-            SettingSource::Environment { variable } => variable,
-            SettingSource::Flag { flag } => flag,
-        }
-    }
-
-    /// Returns whether the setting was configured, rather than left at its default.
-    pub(crate) fn is_explicit(&self) -> bool {
-        !self.source.is_default()
-    }
-
-    /// Returns whether the value is the default, whether or not it was written out.
-    pub(crate) fn has_default_value(&self) -> bool {
-        self.values().eq(Self::default_of(self.key).values())
-    }
-
-    pub(crate) fn values(&self) -> impl Iterator<Item = &SettingValue> {
-        self.values.iter().map(|(value, _)| value)
     }
 }

@@ -12,11 +12,11 @@ pub mod table;
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
-pub(crate) use crate::spelling::normalize;
 pub use crate::spelling::variable;
-pub use key::{Setting, SettingKey};
+pub use key::SettingKey;
 pub use row::{Defaulted, Group, List, Optional, Row, SettingSpec, Shape};
 
+use crate::spelling::normalize;
 use phalanx_gossip::member::Role;
 
 /// An older name for a gateway's contact points, which is still common in compose files.

@@ -8,8 +8,8 @@ use std::collections::BTreeMap;
 
 use granit_parser::{Event, Parser, ScalarStyle, ScanError, Span, StrInput};
 
-pub use super::document::document;
-use super::origin::FilePosition;
+use super::lookalike::{self, SPECIAL_SPACE, is_special_space};
+use crate::origin::FilePosition;
 
 /// A node in a YAML tree.
 #[derive(Clone, Debug)]
@@ -59,7 +59,43 @@ const DEPTH_MAX: usize = 64;
 
 /// Parses a file's only non-empty [`document`]. Empty input is parsed as null.
 pub fn parse(text: &str) -> Result<YamlNode, YamlSyntaxError> {
-    YamlTreeBuilder::new(&document(text)?).root()
+    let root = YamlTreeBuilder::new(&document(text)).root();
+    root.map_err(|YamlSyntaxError { at, message }| YamlSyntaxError {
+        at,
+        message: lookalike::explain(text, message),
+    })
+}
+
+/// Returns `text` without the empty documents that templates leave before and after the real one.
+/// Line numbers are preserved.
+#[must_use]
+pub fn document(text: &str) -> String {
+    /// Any input with more events is too large to be accepted.
+    const EVENTS_MAX: usize = 1 << 20;
+    let (mut start, mut end) = (None, None);
+    let mut has_content = false;
+    for event in Parser::new_from_str(text).take(EVENTS_MAX) {
+        match event {
+            Ok((Event::DocumentStart(..), span)) if has_content => {
+                end.get_or_insert(span.start);
+            }
+            Ok((Event::DocumentStart(..), span)) => start = Some(span.start),
+            Ok((Event::Scalar(text, style, ..), _)) if is_null(&text, style) => {}
+            // A mapping only has content once it has a key.
+            Ok((Event::Scalar(..) | Event::SequenceStart(..), _)) | Err(_) => {
+                has_content = true;
+                end = None;
+            }
+            Ok(_) => {}
+        }
+    }
+    // Cut at the start of a line, to keep its indentation.
+    let [from, to] = [start, end].map(|marker| {
+        let before = &text[..marker?.byte_offset()?];
+        Some(before.trim_end_matches(|c| c != '\n' && c != '\r').len())
+    });
+    let skipped_lines = start.map_or(0, |marker| marker.line() - 1);
+    "\n".repeat(skipped_lines) + &text[from.unwrap_or(0)..to.unwrap_or(text.len())]
 }
 
 struct YamlTreeBuilder<'t> {
@@ -108,7 +144,7 @@ impl<'t> YamlTreeBuilder<'t> {
         let (anchor, content) = match event {
             Event::Scalar(text, style, anchor, _) => {
                 self.charge(text.len(), span)?;
-                (anchor, scalar(&text, style))
+                (anchor, scalar(&text, style, span)?)
             }
             Event::SequenceStart(_, anchor, _) => (anchor, self.sequence(depth)?),
             Event::MappingStart(_, anchor, _) => (anchor, self.mapping(depth)?),
@@ -279,13 +315,20 @@ fn merge(merged: &mut Vec<(YamlKey, YamlNode)>, value: YamlNode) -> Result<(), Y
     }
 }
 
-fn scalar(text: &str, style: ScalarStyle) -> YamlContent {
-    let is_null = style == ScalarStyle::Plain && matches!(text, "~" | "null" | "Null" | "NULL");
-    if is_null {
-        YamlContent::Null
+fn scalar(text: &str, style: ScalarStyle, span: &Span) -> Result<YamlContent, YamlSyntaxError> {
+    // After a special space, a comment silently becomes part of an unquoted value.
+    let has_comment = |(at, _)| text[..at].ends_with(is_special_space);
+    if style == ScalarStyle::Plain && text.match_indices('#').any(has_comment) {
+        Err(syntax(span, SPECIAL_SPACE))
+    } else if is_null(text, style) {
+        Ok(YamlContent::Null)
     } else {
-        YamlContent::Scalar(text.to_owned())
+        Ok(YamlContent::Scalar(text.to_owned()))
     }
+}
+
+fn is_null(text: &str, style: ScalarStyle) -> bool {
+    style == ScalarStyle::Plain && matches!(text, "~" | "null" | "Null" | "NULL")
 }
 
 fn is_structure(event: &Event<'_>) -> bool {

@@ -142,6 +142,23 @@ fn blank_variable_cannot_discard_file_value() {
 }
 
 #[test]
+fn blank_variable_over_default_only_warns() {
+    let contacts = "initialContactPoints: []";
+    for (role, setting, is_default) in [
+        (Role::Broker, "clusterName: zeebe-cluster", true),
+        (Role::Broker, "membership.probeInterval: PT1S", true),
+        (Role::Broker, contacts, true),
+        (Role::Gateway, contacts, false),
+        (Role::Broker, "nodeId: invalid", false),
+    ] {
+        let yaml = format!("zeebe.{role}.cluster.{setting}");
+        let variable = schema::variable(yaml.split_once(':').unwrap().0);
+        let result = load_values(role, &yaml, &[(&variable, "")]);
+        assert_eq!(result.is_ok(), is_default, "{yaml}: {result:?}");
+    }
+}
+
+#[test]
 fn flag_clears_setting_without_warning() {
     let file = tempfile::NamedTempFile::new().unwrap();
     let key = table::INTERNAL_HOST.key(Role::Broker);

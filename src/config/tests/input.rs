@@ -88,105 +88,66 @@ fn lists_are_read_in_every_unambiguous_form() {
 }
 
 #[test]
-fn element_that_only_resembles_a_list_is_kept() {
-    let rows: [(_, &[_]); _] = [
-        (
-            VOTERS,
-            &[
-                "10.0.0.1",
-                "1.2.3.4:5",
-                "10-20-30-40",
-                "worker-1",
-                "1_2",
-                "eu/1",
-            ],
-        ),
-        (
-            METADATA,
-            &[
-                "url=http://a/?b=1&c=2",
-                "url=http://a/?b&c=2",
-                "cert=YQ==",
-                "run=a --b=1",
-            ],
-        ),
-        (
-            NAME,
-            &[
-                "Acme Node 1",
-                r"n\d{1,3}",
-                r"\w+,\s\w+",
-                r"[^\n]+",
-                r"CORP\\node",
-                "[a-z] [0-9]",
-            ],
-        ),
-    ];
-    for (key, elements) in rows {
-        for element in elements {
-            assert_eq!(
-                values(key, &format!(": ['{element}']")).unwrap(),
-                [*element]
-            );
-        }
+fn explicit_elements_are_taken_literally() {
+    for (key, element) in [
+        (VOTERS, "0-2"),
+        (VOTERS, "a;b"),
+        (VOTERS, "(eu)1"),
+        (METADATA, "dsn=jdbc:sqlserver://db;databaseName=shop"),
+        (METADATA, "query=select a where b=1"),
+        (METADATA, "rack=r1, tier=web"),
+        (METADATA, "#channel=ops"),
+        (URI, "urn:a,urn:b"),
+        (NAME, "a,b;c"),
+        (NAME, "[a b]"),
+    ] {
+        let in_file = values(key, &format!(": ['{element}']"));
+        assert_eq!(in_file.unwrap(), [element]);
+        let variable = schema::variable(key) + "_0_";
+        let (set, _) = load_values(Role::Broker, TLS_OFF, &[(&variable, element)]).unwrap();
+        assert!(set.contains(&format!("{key}[0]={element}")), "{set:?}");
     }
 }
 
 #[test]
-fn list_never_becomes_one_element() {
+fn string_with_one_valid_reading_is_accepted() {
+    for (key, element) in [
+        (VOTERS, "1.2.3.4:5"),
+        (VOTERS, "1-2"),
+        (METADATA, "url=http://a/?b=1&c=2"),
+        (METADATA, "query=select a where b=1"),
+        (METADATA, "note=a b; c"),
+        (METADATA, "run=a --b=1"),
+        (METADATA, "dsn=Server=db;Database=shop"),
+        (NAME, "Acme Node 1"),
+        (NAME, "Acme Corp, Inc"),
+        (NAME, "a[;]b"),
+        (NAME, "n{1,3}"),
+        (NAME, r"\w+,\s\w+"),
+    ] {
+        assert_eq!(values(key, &format!(": '{element}'")).unwrap(), [element]);
+    }
+}
+
+#[test]
+fn string_with_two_valid_readings_is_refused() {
     for (key, value) in [
         (VOTERS, "0;1;2"),
-        (VOTERS, "0|1|2"),
-        (VOTERS, "0-2"),
-        (VOTERS, "0..2"),
-        (VOTERS, "0:1:2"),
-        (VOTERS, "0/1/2"),
-        (VOTERS, r"0\n1\n2"),
+        (VOTERS, "0,1;2"),
         (METADATA, "rack=r1;owner=John Doe"),
-        (METADATA, "rack=r1;tier=web;cert=YQ=="),
         (METADATA, "cert=YQ==;rack=r1"),
         (METADATA, "rack=r1; tier = web"),
-        (METADATA, "rack=r1&tier=web"),
-        (METADATA, "rack=r1，tier=web"),
-        (METADATA, ":\n  rack=r1\n  owner=Jane Doe"),
-        (METADATA, ":\n  rack=r1\n  url=http://a/?b=c"),
-        (METADATA, ":\n  -rack=r1\n  -tier=web"),
-        (NAME, "node-{memberId} gateway-{memberId}"),
-        (METADATA, r"rack=r1\ntier=web"),
-        (METADATA, ":\n  - rack=r1\n    - tier=web"),
-        (NAME, ".*a;.*b"),
-        (NAME, r": \w+-a,\w+-b"),
-        (NAME, "[broker0 broker1]"),
-        (NAME, r"broker0\nbroker1"),
-        (URI, r"spiffe://a/x\nspiffe://a/y"),
-        (VOTERS, ": ['0;1']"),
-        (METADATA, "rack=r1;tier=web"),
         (METADATA, "rack=r1 tier=web"),
-        (METADATA, ": ['rack=r1, tier=web']"),
+        (METADATA, "rack=r1\ttier=web"),
+        (METADATA, ":\n  rack=r1\n  url=http://a/?b=c"),
         (URI, "spiffe://test/a;spiffe://test/b"),
         (URI, ": spiffe://test/a,spiffe://test/b"),
-        (URI, ": ['urn:a,urn:b']"),
-        (NAME, "node-0;node-1"),
+        (NAME, ".*a;.*b"),
         (NAME, ": node-.*, gateway-.*"),
-        (NAME, ": ['node-{memberId},{memberId}']"),
+        (NAME, ": node-{memberId},{memberId}"),
     ] {
         let error = values(key, value).unwrap_err();
-        assert!(error.contains("looks like a list"), "{value}: {error}");
-    }
-}
-
-#[test]
-fn list_syntax_never_becomes_part_of_an_element() {
-    for (key, value, cause) in [
-        (VOTERS, r"0\,1\,2", "remove the backslash"),
-        (URI, r"spiffe://a/b\,spiffe://a/c", "remove the backslash"),
-        (VOTERS, "@(0,1,2)", "without brackets"),
-        (VOTERS, ": |\n  0\n  #1\n  2", "remove the `|`"),
-        (METADATA, ": |\n  - rack=r1\n  - tier=web", "remove the `|`"),
-        (METADATA, ": |\n  rack=r1\n  # tier=web", "remove the `|`"),
-    ] {
-        let error = values(key, value).unwrap_err();
-        assert!(error.contains(cause), "{value}: {error}");
+        assert!(error.contains("or a list split at"), "{value}: {error}");
     }
 }
 
@@ -291,12 +252,13 @@ fn unusable_value_error_names_the_cause() {
 
 #[test]
 fn file_encoding_does_not_change_settings() {
-    let windows = format!("\u{feff}{}", CLEAN.replace('\n', "\r\n"));
+    let windows = format!("\u{feff}{}# 改为“是”", CLEAN.replace('\n', "\r\n"));
     let utf16 = |bytes: fn(u16) -> [u8; 2]| windows.encode_utf16().flat_map(bytes).collect();
     let files: [Vec<u8>; _] = [
         utf16(u16::to_le_bytes),
         utf16(u16::to_be_bytes),
         windows.clone().into(),
+        format!("{CLEAN}      clusterName: Note:\u{a0}a").into(),
         format!("{CLEAN}# note").replace('\n', "\r").into(),
         [CLEAN.as_bytes(), b"# Z\xfcrich"].concat(),
         format!("{CLEAN}      clusterName: a\u{a0}b # a:\u{a0}b").into(),
@@ -307,18 +269,28 @@ fn file_encoding_does_not_change_settings() {
 }
 
 #[test]
-fn setting_appended_to_utf16_comment_is_refused() {
-    let comment = "\u{feff}# note".encode_utf16().flat_map(u16::to_le_bytes);
-    let file = tempfile::NamedTempFile::new().unwrap();
-    fs::write(&file, Vec::from_iter(comment.chain(CLEAN.bytes()))).unwrap();
-    let error = load(Role::Broker, Some(file.path()), std::iter::empty()).unwrap_err();
-    assert!(format!("{error:?}").contains("was appended"), "{error:?}");
+fn line_appended_in_another_encoding_is_refused() {
+    let utf16 =
+        |text: &str, bytes: fn(u16) -> [u8; 2]| Vec::from_iter(text.encode_utf16().flat_map(bytes));
+    let switch = "zeebe.broker.network.security.enabled:\ttrue\n";
+    for start in [CLEAN, "# note\n"] {
+        for bytes in [u16::to_le_bytes, u16::to_be_bytes] {
+            for file in [
+                [utf16(&format!("\u{feff}{start}"), bytes), switch.into()],
+                [start.into(), utf16(switch, bytes)],
+            ] {
+                let error = node_id(file.concat()).unwrap_err();
+                assert!(error.contains("another encoding"), "{error}");
+            }
+        }
+    }
 }
 
 #[test]
 fn empty_documents_are_skipped() {
     for (before, after, line) in [
         ("", "---\n", "4"),
+        ("---\n...\n", "...\n{}\n", "6"),
         ("", "...\n--- # end\n\n---", "4"),
         ("---\n# generated\n---\n", "", "7"),
         ("{}\r\n--- null\r\n---\r\n", "---\n{}\n", "7"),
@@ -333,10 +305,7 @@ fn empty_documents_are_skipped() {
 
 #[test]
 fn block_scalar_may_contain_special_spaces() {
-    let block = "note: |- # text\n  \u{3000}a\n\n  x:\u{a0}y\n";
-    yaml::parse(block).unwrap();
-    let error = yaml::parse(&format!("{block}x:\u{a0}y")).unwrap_err();
-    assert!(error.message.contains("no-break"), "{error:?}");
+    yaml::parse("note: |- # text\n  \u{3000}a\n\n  x:\u{a0}y\u{a0}# z\n").unwrap();
 }
 
 #[test]
@@ -348,8 +317,9 @@ fn file_that_only_resembles_yaml_is_named() {
             ":2:1",
             "no-break",
         ),
-        (CLEAN.replace(": ", ":\u{a0}").into(), ":4:14", "no-break"),
-        ("a: b\u{a0}# c".into(), ":1:5", "no-break"),
+        (CLEAN.replace(": ", ":\u{a0}").into(), ":4:7", "no-break"),
+        ("a:\u{a0}b\nc: d".into(), "line 1", "no-break"),
+        ("a: b\u{a0}# c".into(), ":1:4", "no-break"),
         (
             "# id\nzeebe.broker.cluster.nodeId = 2\n".into(),
             ":2:1",
@@ -357,7 +327,7 @@ fn file_that_only_resembles_yaml_is_named() {
         ),
         (
             "! id\nzeebe.broker.cluster.nodeId=2\n".into(),
-            ":2:1",
+            ":1:",
             ".properties",
         ),
         (
@@ -365,7 +335,7 @@ fn file_that_only_resembles_yaml_is_named() {
             ":1:1",
             ".env",
         ),
-        (without_mark, ":1:2", "UTF-16"),
+        (without_mark, "line 1", "UTF-16"),
         (
             b"zeebe.broker.cluster.clusterName: \xfc".into(),
             ":1:35",
@@ -467,7 +437,7 @@ proptest! {
     fn separated_list_is_read_whole_or_refused(
         words in prop::collection::vec("[a-z][a-z0-9]{0,4}", 2..5),
         separator in "(,|;|\n) ?",
-        form in 0..3,
+        is_in_file: bool,
     ) {
         for (key, prefix, suffix) in [
             (VOTERS, "", ""),
@@ -479,15 +449,11 @@ proptest! {
         ] {
             let elements: Vec<_> = words.iter().map(|word| format!("{prefix}{word}{suffix}")).collect();
             let list = elements.join(&separator);
-            let written = match form {
-                0 => list,
-                1 => format!(": {list:?}"),
-                _ => format!(": [{list:?}]"),
-            };
+            let written = if is_in_file { format!(": {list:?}") } else { list };
             if let Ok(read) = values(key, &written) {
                 prop_assert_eq!(read, elements);
             } else {
-                prop_assert!(form > 0 || separator.starts_with(';'), "{written} was refused");
+                prop_assert!(is_in_file || separator.starts_with(';'), "{written} was refused");
             }
         }
     }
@@ -499,18 +465,15 @@ proptest! {
         for key in schema::keys_of(Role::Broker) {
             let _ = key.spec.kind.parse(&text);
         }
-        let _ = parse::path(&text);
     }
 
     #[test]
     fn document_keeps_the_line_numbers(text in "(---|\\.\\.\\.|# é|\\{\\}|a: 1|\u{a0}|=| |\r|\n){0,16}") {
-        if let Ok(document) = yaml::document(&text) {
-            let lines = |text: &str| -> Vec<usize> {
-                let text = text.replace("\r\n", "\n");
-                let lines = text.split(['\r', '\n']).enumerate();
-                lines.filter(|(_, line)| line.starts_with('a')).map(|(number, _)| number).collect()
-            };
-            prop_assert_eq!(lines(&document), lines(&text));
-        }
+        let lines = |text: &str| -> Vec<usize> {
+            let text = text.replace("\r\n", "\n");
+            let lines = text.split(['\r', '\n']).enumerate();
+            lines.filter(|(_, line)| line.starts_with('a')).map(|(number, _)| number).collect()
+        };
+        prop_assert_eq!(lines(&yaml::document(&text)), lines(&text));
     }
 }

@@ -33,13 +33,14 @@ pub(crate) fn duration(text: &str) -> Option<Duration> {
 #[must_use]
 pub fn size(text: &str) -> Option<u64> {
     let compact: String = text.chars().filter(|c| !c.is_whitespace()).collect();
-    let (number, unit) = split_unit(&compact)?;
+    let number = compact.trim_end_matches(|c: char| c.is_ascii_alphabetic());
+    let unit = &compact[number.len()..];
     let unit = match unit.to_ascii_uppercase().split_once('I') {
         Some((prefix, "" | "B")) if !prefix.is_empty() => format!("{prefix}B"),
         _ => unit.to_ascii_uppercase(),
     };
     let (_, factor) = SIZE_UNITS.iter().find(|(name, _)| *name == unit)?;
-    u64::try_from(number.checked_mul(*factor)?).ok()
+    u64::try_from(i128::from(integer(number)?) * factor).ok()
 }
 
 /// Matches `text` against `choices`, ignoring case, dashes and underscores.
@@ -71,15 +72,18 @@ pub(crate) fn path(text: &str) -> Option<Cow<'_, str>> {
 
 /// Formats a duration using the largest unit that divides it evenly.
 pub(crate) fn format_duration(duration: Duration) -> String {
-    let nanos = duration.as_nanos().cast_signed();
-    let largest_first = DURATION_UNITS.iter().rev();
-    format_in_units(nanos, largest_first).unwrap_or_else(|| "0s".to_owned())
+    match duration.as_nanos().cast_signed() {
+        0 => "0s".to_owned(),
+        nanos => format_in_units(nanos, &DURATION_UNITS),
+    }
 }
 
 /// Formats a size using the largest unit that divides it evenly.
 pub(crate) fn format_size(bytes: u64) -> String {
-    let largest_first = SIZE_UNITS[1..].iter().rev();
-    format_in_units(bytes.into(), largest_first).unwrap_or_else(|| "0B".to_owned())
+    match bytes {
+        0 => "0B".to_owned(),
+        bytes => format_in_units(bytes.into(), &SIZE_UNITS),
+    }
 }
 
 const DURATION_UNITS: [(&str, i128); 7] = [
@@ -102,15 +106,6 @@ const SIZE_UNITS: [(&str, i128); 6] = [
     ("TB", 1 << 40),
 ];
 
-/// Splits `+12ab` into 12 and `ab`.
-fn split_unit(text: &str) -> Option<(i128, &str)> {
-    let unit_at = text
-        .trim_end_matches(|c: char| c.is_ascii_alphabetic())
-        .len();
-    let (number, unit) = text.split_at(unit_at);
-    Some((factor(number)?, unit))
-}
-
 /// Parses an integer. Helm prints those from a million upwards in the form `4.194304e+06`.
 pub(crate) fn integer(text: &str) -> Option<i64> {
     let Some((mantissa, exponent)) = text.split_once("e+") else {
@@ -123,21 +118,11 @@ pub(crate) fn integer(text: &str) -> Option<i64> {
     digits.checked_mul(10_i64.checked_pow(zeros)?)
 }
 
-/// Parses a 64-bit integer and widens it, so that multiplying by a unit can't overflow.
-fn factor(text: &str) -> Option<i128> {
-    integer(text).map(i128::from)
-}
-
-fn format_in_units<'u>(
-    amount: i128,
-    mut largest_first: impl Iterator<Item = &'u (&'static str, i128)>,
-) -> Option<String> {
-    if amount == 0 {
-        return None;
-    }
-    largest_first
-        .find(|(_, factor)| amount % factor == 0)
-        .map(|(unit, factor)| format!("{}{unit}", amount / factor))
+/// Formats `amount` in the largest of `units` that divides it evenly.
+fn format_in_units(amount: i128, units: &[(&str, i128)]) -> String {
+    let unit = units.iter().rfind(|(_, factor)| amount % factor == 0);
+    let (name, factor) = unit.expect("the smallest unit divides everything");
+    format!("{}{name}", amount / factor)
 }
 
 #[cfg(test)]

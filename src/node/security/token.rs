@@ -3,13 +3,13 @@
 use std::collections::BTreeSet;
 use std::error::Error;
 use std::fs::File;
-use std::io::{self, Read};
-use std::path::PathBuf;
+use std::io;
+use std::path::{Path, PathBuf};
 
 use zeroize::Zeroizing;
 
 use crate::runtime::traits::{NodeRuntime, ThreadError};
-use phalanx_common::{check_encoding, decode_text};
+use phalanx_common::{decode_text, read_limited};
 use phalanx_protocol::crypto::{TOKEN_LEN_MAX, Token};
 use phalanx_trust::Secret;
 
@@ -95,6 +95,10 @@ impl TokenLoadError {
             Self::Read { .. } => {
                 "check that the file exists and that this process can read it. Relative paths are \
                  resolved against the working directory"
+            }
+            Self::Unusable { file: Some(_), .. } => {
+                "save the file as UTF-8 (UTF-16 needs a byte order mark), or generate a token with \
+                 `openssl rand -hex 32`"
             }
             Self::Unusable { .. } | Self::Weak { .. } => "generate one with `openssl rand -hex 32`",
             Self::Thread(error) => return error.remedy(),
@@ -194,35 +198,18 @@ fn check_not_weakened(token: &Token, current: &Token) -> Result<(), TokenLoadErr
     }
 }
 
-fn read(file: &PathBuf) -> Result<Zeroizing<String>, TokenLoadError> {
-    let failed = |source| TokenLoadError::Read {
-        file: file.clone(),
-        source,
-    };
-    // Limit the read, since the path could be an endless device. Allocate up front, because growing
-    // the buffer would leave a copy of the token in memory.
-    let mut bytes = Zeroizing::new(Vec::with_capacity(FILE_LEN_MAX + 1));
-    let len = File::open(file)
-        .and_then(|file| file.take(FILE_LEN_MAX as u64 + 1).read_to_end(&mut bytes))
-        .map_err(failed)?;
-    let unusable = |source| TokenLoadError::Unusable {
-        file: Some(file.clone()),
-        source,
-    };
-    if len > FILE_LEN_MAX {
-        let cause = format!("file is larger than {FILE_LEN_MAX} bytes, including comments");
-        return Err(unusable(cause.into()));
+fn read(path: &Path) -> Result<Zeroizing<String>, TokenLoadError> {
+    let file = path.to_owned();
+    match File::open(path).and_then(|open| read_limited(&open, FILE_LEN_MAX as u64)) {
+        Ok(bytes) => Ok(Zeroizing::new(decode_text(&bytes))),
+        Err(source) if source.kind() == io::ErrorKind::FileTooLarge => {
+            Err(TokenLoadError::Unusable {
+                file: Some(file),
+                source: source.into(),
+            })
+        }
+        Err(source) => Err(TokenLoadError::Read { file, source }),
     }
-    check_encoding(&bytes).map_err(failed)?;
-    // Invalid bytes in a comment are harmless, and no token can contain their replacement.
-    let decoded = decode_text(&bytes);
-    let text = Zeroizing::new(decoded.text.into_owned());
-    if (decoded.is_lossy || text.contains('\0')) && Token::new(&text).is_err() {
-        let cause = "file is not UTF-8 text (is it still encrypted, or UTF-16 without a byte order \
-            mark?)";
-        return Err(unusable(cause.into()));
-    }
-    Ok(text)
 }
 
 /// Explains why a token is easy to guess, if it is.
@@ -292,7 +279,7 @@ mod tests {
 
     #[test]
     fn token_file_may_use_any_encoding_and_line_ending() {
-        let text = "\u{feff}# Zoë\r\n8d6bff1b2c0e4a7f93\r\n";
+        let text = "\u{feff}# Zoë 改为“是”\r\n8d6bff1b2c0e4a7f93\r\n";
         let file = tempfile::NamedTempFile::new().unwrap();
         for bytes in [
             text.as_bytes().to_vec(),
@@ -304,6 +291,19 @@ mod tests {
             std::fs::write(&file, bytes).unwrap();
             let token = TokenSource::File(file.path().to_owned()).read().unwrap();
             assert_eq!(token, Token::new("8d6bff1b2c0e4a7f93").unwrap());
+        }
+    }
+
+    #[test]
+    fn token_appended_in_another_encoding_is_refused() {
+        let utf8 = b"8d6bff1b2c0e4a7f93\r\n".to_vec();
+        let units = "\u{feff}51c07ae9d3b8f2640a\r\n".encode_utf16();
+        let utf16: Vec<u8> = units.flat_map(u16::to_le_bytes).collect();
+        let file = tempfile::NamedTempFile::new().unwrap();
+        for parts in [[&utf8[..], &utf16[2..]], [&utf16, &utf8]] {
+            std::fs::write(&file, parts.concat()).unwrap();
+            let error = TokenSource::File(file.path().to_owned()).read();
+            assert!(error.unwrap_err().remedy().unwrap().contains("UTF-8"));
         }
     }
 

@@ -70,9 +70,7 @@ impl Token {
     /// Returns a [`TokenError`] if a secret has an invalid character or length, or if there are
     /// more than two. The error never includes the secret.
     pub fn new(secret: &str) -> Result<Self, TokenError> {
-        // When two files are joined, any line may start with a byte order mark.
-        let lines = secret.split(['\n', '\r']);
-        let lines = lines.map(|line| line.trim_start_matches('\u{feff}').trim());
+        let lines = secret.split(['\n', '\r']).map(phalanx_common::trim_line);
         let lines = lines.filter(|line| !line.is_empty() && !line.starts_with('#'));
         let secrets: Arc<[_]> = lines.map(parse_secret).collect::<Result<_, _>>()?;
         match secrets.len() {

@@ -66,7 +66,7 @@ fn ambiguous_values_name_the_cause() {
     assert_refused(&with_certificate("trusts: a"), "expected a list");
     assert_refused(&with_certificate("shared: maybe"), "expected true or false");
     assert_refused("# nodes: {count: 1}", "the scenario is empty");
-    assert_refused("nodes:\n\u{a0}\u{a0}count: 1", "a.yaml:2: found a no-break");
+    assert_refused("nodes:\n\u{a0}\u{a0}count: 1", "line 2, found a no-break");
     assert_refused("nodes.count=3", ".properties");
     assert_refused(
         "nodes: {count: 1}\n---\nnodes: {count: 2}",

@@ -10,7 +10,7 @@ use crate::x509::pem;
 
 /// Describes what a file contains, for use when it lacks the expected PEM block or isn't PKCS#12.
 pub(crate) fn describe_format(bytes: &[u8]) -> String {
-    let text = Zeroizing::new(decode_text(bytes).text.into_owned());
+    let text = Zeroizing::new(decode_text(bytes));
     let blocks = pem::blocks(text.as_bytes()).unwrap_or_default();
     let labels: Vec<&str> = blocks.iter().map(|block| block.label).collect();
     let format = match bytes {
@@ -26,7 +26,6 @@ pub(crate) fn describe_format(bytes: &[u8]) -> String {
         [0xfe, 0xed, 0xfe, 0xed, ..] | [0xce, 0xce, 0xce, 0xce, ..] => {
             "the file is a Java key store (JKS), which keytool can convert to PKCS#12"
         }
-        [0, 1..=0x7f, 0, 1..=0x7f, ..] | [1..=0x7f, 0, 1..=0x7f, 0, ..] => UTF16,
         _ if is_inline_pem_or_der(&text) => "the file is base64-encoded and must be decoded first",
         _ => DerFormat::detect(bytes).map_or("the file has no BEGIN line", DerFormat::description),
     };
@@ -107,4 +106,3 @@ pub fn is_inline_pem_or_der(text: &str) -> bool {
 
 pub(crate) const PKCS7_PEM: &str = "the file is a PKCS#7 bundle, which `openssl pkcs7 -print_certs \
     -in chain.p7b -out chain.pem` can convert";
-const UTF16: &str = "the file is UTF-16 without a byte order mark, so save it as UTF-8";

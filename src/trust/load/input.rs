@@ -1,10 +1,10 @@
 //! Reads PEM data from files and inline values.
 
 use std::fs::{File, Metadata};
-use std::io::{self, Read};
+use std::io;
 use std::path::{Path, PathBuf};
 
-use phalanx_common::{decode_text, escape_line};
+use phalanx_common::{decode_text, escape_line, read_limited};
 use rustls::pki_types::CertificateDer;
 use zeroize::Zeroizing;
 
@@ -35,7 +35,7 @@ impl LoadedPem {
             file: None,
             mode: None,
             bytes: Zeroizing::new(bytes.to_vec()),
-            text: unescape_newlines(Zeroizing::new(decode_text(bytes).text.into_owned())),
+            text: unescape_newlines(Zeroizing::new(decode_text(bytes))),
         }
     }
 
@@ -67,7 +67,7 @@ impl LoadedPem {
         // If someone pastes a key where its path should go, don't leak it in the error.
         let is_shown = !format::is_inline_pem_or_der(&file.to_string_lossy());
         let file = std::path::absolute(file).unwrap_or_else(|_| file.to_owned());
-        match read_bounded(&file) {
+        match read_with_mode(&file) {
             Ok((bytes, mode)) => Ok(Self {
                 file: Some(file),
                 mode,
@@ -134,7 +134,21 @@ impl LoadedPem {
         }
     }
 
+    /// Fails if `count` finds more entries in the raw bytes than in the decoded text.
+    ///
+    /// PEM and revocation files allow free text around their entries. An entry that was appended in
+    /// another encoding would pass for such text, and be skipped.
+    pub(crate) fn check_entry_count(&self, count: fn(&[u8]) -> usize) -> Result<(), CertLoadError> {
+        let mut ascii = self.bytes.clone();
+        ascii.retain(|byte| *byte != 0);
+        if count(&ascii) > count(self.text.as_bytes()) {
+            return Err(self.error(CertLoadErrorKind::WrongEncoding));
+        }
+        Ok(())
+    }
+
     pub(crate) fn blocks(&self) -> Result<Vec<PemBlock<'_>>, CertLoadError> {
+        self.check_entry_count(pem::block_count)?;
         pem::blocks(self.text.as_bytes()).map_err(|problem| self.error(problem))
     }
 
@@ -211,19 +225,9 @@ fn unescape_newlines(escaped: Zeroizing<String>) -> Zeroizing<String> {
     text
 }
 
-/// Reads a file's contents and permissions. The buffer is sized up front so that reallocation
-/// doesn't leave copies of a key in memory.
-fn read_bounded(file: &Path) -> io::Result<(Zeroizing<Vec<u8>>, Option<u32>)> {
+fn read_with_mode(file: &Path) -> io::Result<(Zeroizing<Vec<u8>>, Option<u32>)> {
     let open = File::open(file)?;
-    let metadata = open.metadata()?;
-    let len = metadata.len().min(FILE_LEN_MAX + 1);
-    let mut bytes = Zeroizing::new(Vec::with_capacity(len as usize + 1));
-    let read = open.take(FILE_LEN_MAX + 1).read_to_end(&mut bytes)?;
-    if read as u64 > FILE_LEN_MAX {
-        let text = format!("the file is larger than {FILE_LEN_MAX} bytes");
-        return Err(io::Error::new(io::ErrorKind::FileTooLarge, text));
-    }
-    Ok((bytes, mode(&metadata)))
+    Ok((read_limited(&open, FILE_LEN_MAX)?, mode(&open.metadata()?)))
 }
 
 #[cfg(unix)]

@@ -112,7 +112,6 @@ fn load_error_names_actual_file_format() {
     fs::write(path("own.pem"), &chain).unwrap();
     fs::write(path("own.key"), key.pem()).unwrap();
     let load = |credentials| TlsContext::load(&TlsInputs::new(credentials), NOW);
-    let utf16: Vec<u8> = chain.encode_utf16().flat_map(u16::to_le_bytes).collect();
     let encoded = pem::encode_base64(chain.as_bytes());
     let request = pem("CERTIFICATE REQUEST", &[0x30, 3, 2, 1, 0]);
     let key_store = [0x30, 0x80, 2, 1, 3];
@@ -131,7 +130,6 @@ fn load_error_names_actual_file_format() {
             &[0xfe, 0xed, 0xfe, 0xed, 0],
             "(JKS), which keytool can convert",
         ),
-        (&utf16, "UTF-16"),
         (encoded.as_bytes(), decode),
         (format!("tls.crt: {}", *encoded).as_bytes(), decode),
         (pem::encode_base64(&key_store).as_bytes(), decode),
@@ -291,6 +289,8 @@ fn certificate_in_another_encoding_is_never_skipped() {
         let error = certificates_from_pem(&parts.map(Vec::as_slice).concat()).unwrap_err();
         assert!(error.to_string().contains("mixes UTF-8"), "{error}");
     }
+    let without_mark = certificates_from_pem(&little[2..]).unwrap_err();
+    assert_eq!(without_mark.reason(), "wrong-encoding");
     let both = certificates_from_pem(&[&little[..], &little].concat());
     assert_eq!(both.unwrap().len(), 2);
 }

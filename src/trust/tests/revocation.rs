@@ -154,7 +154,7 @@ fn appended_entry_matches_file_encoding() {
     let node = RevocationFixture::new();
     let file = node.directory.path().join("revoked");
     let (first, second) = (node.issue(), node.issue());
-    let text = format!("# Zoë\r\n\u{feff}{}", key_of(&first));
+    let text = format!("# Zoë 改为“是”\r\n\u{feff}{}", key_of(&first));
     for bytes in encodings(&text) {
         fs::write(&file, bytes).unwrap();
         RevocationList::append(&file, &key_of(&second).to_string()).unwrap();
@@ -348,5 +348,5 @@ fn entry_appended_to_utf16_comment_is_refused() {
     let file = tempfile::NamedTempFile::new().unwrap();
     fs::write(&file, bytes).unwrap();
     let error = RevocationList::load(Some(file.path())).unwrap_err();
-    assert!(format!("{error:?}").contains("was appended"), "{error:?}");
+    assert!(format!("{error:?}").contains("mixes UTF-8"), "{error:?}");
 }

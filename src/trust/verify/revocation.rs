@@ -20,6 +20,8 @@ use std::fs::OpenOptions;
 use std::io::Write;
 use std::path::{self, Path, PathBuf};
 
+use phalanx_common::trim_line;
+
 use super::error::VerifyError;
 use crate::load::error::{CertLoadError, CertLoadErrorKind, CertSource};
 use crate::load::input::{FILE_LEN_MAX, LoadedPem};
@@ -203,7 +205,7 @@ impl RevocationList {
 impl Entries {
     fn read(file: &Path) -> Result<Self, CertLoadError> {
         let input = LoadedPem::read(CertSource::RevokedCertificates, file)?;
-        if trim(input.text()).is_empty() {
+        if trim_line(input.text()).is_empty() {
             return Err(input.error(CertLoadErrorKind::BlankRevocations));
         }
         Ok(Self::parse(&input))
@@ -211,21 +213,11 @@ impl Entries {
 
     fn parse(input: &LoadedPem) -> Self {
         let text = input.text().replace("\r\n", "\n");
-        let mut entries = Self::default();
-        if let Err(cause) = phalanx_common::check_encoding(input.bytes()) {
-            entries.invalid = Some(input.error(CertLoadErrorKind::UnreadableFile(cause)));
-        }
-        for (text, line) in text.split(['\n', '\r']).map(trim).zip(1..) {
-            // PowerShell's `>>` appends UTF-16, which could hide an entry at the end of a comment.
-            if text
-                .as_bytes()
-                .windows(3)
-                .any(|it| matches!(it, [0, 1..=0x7f, 0]))
-            {
-                let error = || input.error(CertLoadErrorKind::RevocationInUtf16 { line });
-                entries.invalid.get_or_insert_with(error);
-                continue;
-            }
+        let mut entries = Self {
+            lines: BTreeMap::new(),
+            invalid: input.check_entry_count(hash_count).err(),
+        };
+        for (text, line) in text.split(['\n', '\r']).map(trim_line).zip(1..) {
             let is_comment = text.starts_with('#');
             if text.is_empty() || (is_comment && !contains_hash(text)) {
                 continue;
@@ -243,11 +235,6 @@ impl Entries {
     }
 }
 
-/// Strips whitespace and byte order marks, which end up on any line when files are concatenated.
-fn trim(text: &str) -> &str {
-    text.trim_matches(|it: char| it.is_whitespace() || it == '\u{feff}')
-}
-
 /// Parses a line that either starts with a hash or is `openssl dgst` output.
 fn parse_entry(line: &str) -> Option<Fingerprint> {
     let is_label = |word: &str| {
@@ -260,11 +247,15 @@ fn parse_entry(line: &str) -> Option<Fingerprint> {
     }
 }
 
-/// Returns whether `text` contains a run of at least 64 hex digits, ignoring colons.
 fn contains_hash(text: &str) -> bool {
-    let text = text.replace(':', "");
-    text.split(|it: char| !it.is_ascii_hexdigit())
-        .any(|run| run.len() >= 64)
+    hash_count(text.as_bytes()) > 0
+}
+
+/// Counts the runs of at least 64 hex digits, ignoring colons.
+fn hash_count(text: &[u8]) -> usize {
+    text.split(|byte| !byte.is_ascii_hexdigit() && *byte != b':')
+        .filter(|run| run.iter().filter(|byte| **byte != b':').count() >= 64)
+        .count()
 }
 
 /// Parses a hex hash, allowing the colon separators that some tools print.

@@ -18,6 +18,7 @@
 use std::sync::LazyLock;
 
 use base64ct::{Base64, Encoding};
+use phalanx_common::trim_line;
 use regex_lite::{Captures, Regex};
 #[cfg(any(test, feature = "issue"))]
 use rustls::pki_types::CertificateDer;
@@ -72,7 +73,7 @@ impl PemBlock<'_> {
     pub(crate) fn check_not_commented_out(&self) -> Result<(), PemError> {
         let mut lines = self.preamble.rsplit(|byte| matches!(byte, b'\n' | b'\r'));
         let line = String::from_utf8_lossy(lines.next().unwrap_or_default());
-        let line = line.trim_start_matches(|it: char| it.is_whitespace() || it == '\u{feff}');
+        let line = trim_line(&line);
         let is_value = line.contains(['=', ':', '"', '\''])
             && line.starts_with(|it: char| it.is_alphanumeric() || "\"'{[".contains(it));
         if !line.is_empty() && !is_value {
@@ -162,23 +163,14 @@ pub(crate) fn blocks(text: &[u8]) -> Result<Vec<PemBlock<'_>>, PemError> {
     check_between(text, &text[end..])?;
     match open {
         Some(block) => Err(PemError::new(block.before, NO_END)),
-        // The caller explains a file without blocks.
-        None if blocks.is_empty() => Ok(blocks),
-        None => check_one_encoding(text).map(|()| blocks),
+        None => Ok(blocks),
     }
 }
 
-/// Fails if a file in another encoding was appended, since its blocks would go unnoticed.
-fn check_one_encoding(text: &[u8]) -> Result<(), PemError> {
-    let find = |dashes: &&str| {
-        let mut windows = text.windows(dashes.len());
-        windows.position(|window| window == dashes.as_bytes())
-    };
-    let fault = "the file mixes UTF-8 and UTF-16; save its parts as UTF-8 before joining them";
-    match MISDECODED_DASHES.iter().find_map(find) {
-        Some(start) => Err(PemError::new(&text[..start], fault)),
-        None => Ok(()),
-    }
+/// Counts the `BEGIN` markers in `text`.
+pub(crate) fn block_count(text: &[u8]) -> usize {
+    const BEGIN: &[u8] = b"-----BEGIN";
+    text.windows(BEGIN.len()).filter(|it| *it == BEGIN).count()
 }
 
 /// Fails if `part`, which must be a suffix of `before`, contains a damaged marker.
@@ -279,8 +271,6 @@ pub(crate) fn encode_base64(bytes: &[u8]) -> Zeroizing<String> {
 
 const NO_END: &str = "PEM block has no END line, so the file is probably truncated; copy it from \
     its source again";
-/// A marker's dashes in UTF-16 when decoded as UTF-8, and the reverse.
-const MISDECODED_DASHES: [&str; 2] = ["-\0-\0-\0-\0-", "\u{2d2d}\u{2d2d}"];
 const TRUSTED: &str = "TRUSTED CERTIFICATE";
 #[cfg(any(test, feature = "issue", feature = "pkcs12"))]
 const LINE_LEN: usize = 64;

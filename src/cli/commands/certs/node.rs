@@ -355,10 +355,10 @@ fn id_setting(id: &MemberId) -> (Role, &'static SettingKey, Value) {
 
 /// Refuses an id that the daemon would read differently, since its certificate wouldn't match.
 fn check_id(id: &MemberId) -> CommandResult {
-    if phalanx_config::is_id_list(id.as_str()) {
+    if id.as_str().contains(';') {
         return Err(CommandError::usage(ErrorReport::new(
             format!("--id {id} looks like a list, but would be one id"),
-            "write out each id, as in --id 0,1,2",
+            "separate ids with commas, as in --id 0,1,2",
         )));
     }
     let (role, key, _) = id_setting(id);

@@ -13,6 +13,7 @@ use super::scenario::Scenario;
 use super::settings::ConfigOverrides;
 use super::shape;
 use super::timeline::TimelineEntry;
+use phalanx_config::source::lookalike;
 use phalanx_config::source::yaml::{self, YamlContent, YamlNode, YamlSyntaxError};
 
 const YAML_NODES_MAX: usize = 250_000;
@@ -31,9 +32,11 @@ fn from_yaml<T: DeserializeOwned>(text: &str) -> Result<T, YamlError> {
 
 pub(crate) fn parse_scenario(text: &str, file: &Path) -> Result<Scenario, ScenarioError> {
     let syntax = |error: YamlSyntaxError| invalid(file, (error.at.line as u64, error.message));
-    let document = yaml::document(text).map_err(syntax)?;
-    let scenario: Option<Scenario> = from_yaml(&document)
-        .map_err(|error| invalid(file, explain(&error, &document, shape::SCENARIO)))?;
+    let document = yaml::document(text);
+    let scenario: Option<Scenario> = from_yaml(&document).map_err(|error| {
+        let (line, message) = explain(&error, &document, shape::SCENARIO);
+        invalid(file, (line, lookalike::explain(text, message)))
+    })?;
     let empty = || "the scenario is empty; start with `nodes: {count: 3}`".to_owned();
     let mut scenario = scenario.ok_or_else(|| invalid(file, (1, empty())))?;
     let configs = configs_by_path(&mut scenario);

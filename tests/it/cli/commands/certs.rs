@@ -683,10 +683,8 @@ fn certs_node_binds_ids_or_refuses_name() {
 #[test]
 fn certs_node_refuses_list_as_one_id() {
     let directory = tempfile::tempdir().unwrap();
-    for id in ["0;1;2", "0..2"] {
-        let args = format!("node --ca ca.pem --id {id} out");
-        assert_fails(directory.path(), &args, &["looks like a list"]);
-    }
+    let args = "node --ca ca.pem --id 0;1;2 out";
+    assert_fails(directory.path(), args, &["looks like a list"]);
 }
 
 #[test]

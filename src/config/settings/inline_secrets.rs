@@ -4,10 +4,10 @@
 
 use std::path::Path;
 
-use super::wording::suggestion;
+use crate::origin::SettingSource;
 use crate::schema::{self, SettingKey, table};
-use crate::source::origin::SettingSource;
 use crate::value::kind::ValueKind;
+use crate::value::parse;
 use phalanx_trust::is_inline_pem_or_der;
 
 /// The maximum length of a file name, in bytes.
@@ -16,24 +16,24 @@ const NAME_LEN_MAX: usize = 255;
 const RANDOM_LEN_MIN: usize = 24;
 
 /// Returns whether `text` must be masked when printed as the value of `key`.
-pub(crate) fn must_mask(key: &SettingKey, text: &str) -> bool {
+pub(super) fn must_mask(key: &SettingKey, text: &str) -> bool {
     key.spec.is_secret() || is_inline_pem_or_der(text) || is_file_content(key, text)
 }
 
 /// Returns whether `text` looks like file contents where `key` expects a path or some other value.
-pub(crate) fn is_file_content(key: &SettingKey, text: &str) -> bool {
+pub(super) fn is_file_content(key: &SettingKey, text: &str) -> bool {
     match key.spec.kind {
-        ValueKind::Path => !is_path(key, text),
+        ValueKind::Path => parse::path(text).is_some_and(|path| !is_path(key, &path)),
         ValueKind::Secret | ValueKind::Text => false,
         _ => is_inline_pem_or_der(text),
     }
 }
 
 /// Returns the advice to give when `key` was set to a file's contents.
-pub(crate) fn remedy(key: &SettingKey, source: &SettingSource) -> String {
+pub(super) fn remedy(key: &SettingKey, source: &SettingSource) -> String {
     match (inline_key(key), key.spec.kind) {
         (Some(inline), _) => {
-            let inline = suggestion(source, inline);
+            let inline = inline.spelled_like(source);
             format!("use {inline} for inline values, or check that the file exists")
         }
         (None, ValueKind::Path) => "write it to a file and set the path instead".to_owned(),
