@@ -8,6 +8,7 @@ mod config;
 mod credentials;
 mod custom_event_loop;
 mod cut_off;
+mod durations;
 mod embedded;
 mod events;
 mod faulty_runtime;
