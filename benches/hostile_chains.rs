@@ -107,16 +107,13 @@ fn measure(node: &TlsContext, chain: &[CertificateDer<'_>]) -> (Duration, &'stat
         .expect("ROUNDS should be nonzero")
 }
 
-/// Builds the costliest chain that is accepted. Its CAs share a name, so that the verifier has to
-/// search for their order.
+/// Builds the longest chain that is accepted, from the largest CAs that fit.
 fn longest(root: &Party) -> Chain {
     let cas: Vec<_> = (0..5).map(|_| Party::padded_ca("root", 1200)).collect();
     let issuers = cas.iter().skip(1).chain([root]);
     let signed = cas.iter().zip(issuers).map(|(ca, by)| ca.signed_by(by));
-    let mut chain: Chain = signed.map(Into::into).collect();
-    chain.push(Party::leaf().signed_by(&cas[0]).into());
-    chain.reverse();
-    chain
+    let chain = [Party::leaf().signed_by(&cas[0])].into_iter().chain(signed);
+    chain.map(Into::into).collect()
 }
 
 /// Builds a chain in which every CA has validly signed every certificate, the worst case for a

@@ -1,8 +1,8 @@
 //! Keeps certificate verification from starving the event loop.
 //!
-//! A node may have dozens of identities to verify, and a hostile chain takes milliseconds. Tokio
-//! runs dozens of ready tasks before it checks its sockets and timers, so on a single-threaded
-//! runtime, one task per verification would delay acks for longer than a probe waits.
+//! A node may have dozens of identities to verify, and a hostile chain takes tens of
+//! milliseconds. Tokio runs dozens of ready tasks before it checks its sockets and timers, so on a
+//! single-threaded runtime, verifying them all back to back would make probes fail.
 
 use tokio::sync::Mutex;
 use tokio::task::yield_now;
