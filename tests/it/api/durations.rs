@@ -101,9 +101,6 @@ fn no_library_duration_panics() {
             set(&mut config, value);
             if is_accepted(&config) {
                 println!("{name} = {value:?}");
-                if std::env::var("CASE").is_ok_and(|it| it != format!("{name}={value:?}")) {
-                    continue;
-                }
                 for_each_seed([1], async |network| {
                     run_failures(&network, &config, value).await;
                     Ok(())
@@ -171,6 +168,8 @@ fn no_daemon_duration_panics() {
 ///
 /// The durations may well keep the cluster from working, so only a panic fails the run.
 async fn run_failures(network: &Testbed, config: &NodeConfig, limit: Duration) {
+    let step = step_duration(config);
+    network.set_timer_slack(Duration::from_millis(step.as_secs().max(1)));
     let mut nodes = Vec::new();
     for id in 1..=4 {
         let builder = network.node(id).configure(|it| {
@@ -183,7 +182,6 @@ async fn run_failures(network: &Testbed, config: &NodeConfig, limit: Duration) {
         nodes.push(started.unwrap().unwrap());
     }
     let _echo = nodes[1].messenger().handle("echo", async |_| ());
-    let step = step_duration(config);
     let observe = async || {
         let messenger = nodes[0].messenger();
         let request = messenger.request("2", "echo", "");
