@@ -55,9 +55,10 @@ impl<'a> Name<'a> {
         let normalized = normalize(&unknown.name);
         let letters = normalized.trim_end_matches(|c: char| c.is_ascii_digit());
         // `phalanx.broker.…` is an obvious guess for `zeebe.broker.…`.
+        let roots = ["broker", "cluster", "gateway", "network", "security"];
         let letters = match letters.strip_prefix("phalanx") {
             Some(rest) if rest.starts_with("management") => rest.to_owned(),
-            Some(rest) if strip_sections(rest) != rest => format!("zeebe{rest}"),
+            Some(rest) if roots.iter().any(|root| rest.starts_with(root)) => format!("zeebe{rest}"),
             _ => letters.to_owned(),
         };
         Self {
@@ -203,7 +204,12 @@ impl<'a> Name<'a> {
             parent.contains("transportlayersecurity")
                 || (self.section.is_zeebe() && named_role(name).is_some())
         });
-        let is_guess = strip_words(name, &[SECTION_WORDS, SWITCH_WORDS].concat()).is_empty();
+        // Another program in the same file may well have a `server.useTls`.
+        let is_guess = if self.is_management() {
+            strip_sections(parent.unwrap_or(name)).is_empty()
+        } else {
+            strip_words(name, &[SECTION_WORDS, SWITCH_WORDS].concat()).is_empty()
+        };
         let is_switch = parent.is_some_and(Section::is_node_root)
             || (mentions_tls(&self.unknown.name) && (is_nested || is_guess));
         let row: &SettingSpec = if self.is_management() {
