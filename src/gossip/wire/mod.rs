@@ -19,5 +19,6 @@ pub mod codec;
 pub mod datagram;
 pub mod hash;
 pub mod message;
+pub mod standing;
 pub mod sync;
 pub mod update;

@@ -9,16 +9,16 @@ impl Node {
     /// Returns whether this node is cut off, meaning that most of the members it expects are
     /// silent.
     ///
-    /// A node doesn't expect a member that has left, exited or only just joined. While connected, it
-    /// also stops expecting one that has been dead for 30 seconds or replaced by a new member. A
-    /// refused connection isn't silence, and an even split goes to the side with the lowest id. With
-    /// the default timings, the smaller side of a partition knows within 10 seconds.
+    /// A node stops expecting a member that leaves or exits, and a dead one once most of the rest
+    /// have dropped that member too. A member that has only just joined counts only if it answers,
+    /// and an even split goes to the side with the lowest id. With the default timings and healthy
+    /// links, the smaller side of a partition knows within 15 seconds.
     ///
     /// This needs no settings, so it suits fleets whose members come and go. It is only a local
     /// observation, though. If two sides must never act at once, use [`Node::quorum`].
     ///
-    /// The result is [`Reachability::Unknown`] just after a pause, and while a node with other
-    /// contact points has never met a member. A stopped node reports [`Reachability::CutOff`].
+    /// The result is [`Reachability::Unknown`] just after a pause, and until a new node has heard
+    /// from a connected member, unless it is the oldest. A stopped node reports [`Reachability::CutOff`].
     ///
     /// # Examples
     ///

@@ -54,7 +54,7 @@ impl RttHistogram {
     }
 }
 
-/// Statistics for this node's probes of one member, since that member was added to the view.
+/// Statistics for this node's probes of one member, since that member joined or restarted.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct PeerProbeStats {
     /// The number of completed probes.

@@ -11,7 +11,7 @@ impl MemberIndex {
     /// Stands for the local member, which isn't stored in the table.
     pub(crate) const LOCAL: Self = Self(u32::MAX);
 
-    pub(super) const fn row(self) -> usize {
+    pub(crate) const fn row(self) -> usize {
         self.0 as usize
     }
 }

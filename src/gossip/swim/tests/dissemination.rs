@@ -218,3 +218,26 @@ fn tcp_only_member_gets_datagrams_only_for_pings_and_accusations() {
             .any(|action| matches!(action, SwimAction::Send { .. }))
     );
 }
+
+#[test]
+fn settled_standing_is_only_stated_in_reply() {
+    use crate::wire::standing::Standing::{Connected, New, Settled};
+    let cases = [
+        (Settled, None, None),
+        (Settled, Some(New), Some(Settled)),
+        (Connected, None, Some(Connected)),
+    ];
+    for (own, theirs, expected) in cases {
+        let mut swim = swim_with_members(SwimConfig::lan(), &[record("a", 1, 0)]);
+        swim.set_standing(own);
+        let ping = GossipMessage::Ping { probe: 1, view: 0 };
+        let mut stated = Vec::new();
+        if let Some(theirs) = theirs {
+            theirs.encode(None, &mut stated);
+        }
+        receive(&mut swim, START, "a", &ping, &[stated]);
+        let actions = drain(&mut swim);
+        let ack = GossipBody::decode(sends(&actions)[0].1).unwrap();
+        assert_eq!(ack.standing, expected, "{own:?} answering {theirs:?}");
+    }
+}

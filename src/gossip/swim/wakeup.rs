@@ -1,0 +1,79 @@
+//! Decides what it means that this node woke up late.
+//!
+//! Higher layers act on the resulting [`Wakeup`] instead of applying thresholds of their own.
+
+use std::time::Duration;
+
+use super::probe::awareness::HealthEvent;
+use super::state::suspicion::{CONFIRMATIONS_MAX, SuspicionTimeout};
+use super::{Swim, SwimEvent};
+use phalanx_common::Timestamp;
+
+/// How badly this node missed a wakeup.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Wakeup {
+    /// The delay was no longer than the probe timeout, which is also what an ack is allowed.
+    OnTime,
+    /// This node hasn't been running, so a missing answer may be its own fault.
+    Late,
+    /// The delay outlasted the shortest possible suspicion, so other members may have declared this
+    /// node dead.
+    Paused,
+}
+
+impl Swim {
+    /// Classifies a wakeup that comes `late_by` after the requested time.
+    #[must_use]
+    pub fn classify_wakeup(&self, late_by: Duration) -> Wakeup {
+        let (config, live_len) = (&self.context.config, self.view.live_len());
+        if late_by <= config.probe_timeout {
+            return Wakeup::OnTime;
+        }
+        // The pause may have begun a probe interval before the missed wakeup, but a peer needs
+        // about as long to raise its suspicion. We can't count on getting `failure_timeout`, since
+        // the kernel may have been paused too.
+        let timeout = SuspicionTimeout::new(config, live_len);
+        if late_by >= timeout.duration(CONFIRMATIONS_MAX) && live_len > 1 {
+            Wakeup::Paused
+        } else {
+            Wakeup::Late
+        }
+    }
+
+    /// Reports that this node woke up `late_by` after the requested time.
+    ///
+    /// Call this once, before [`Swim::handle_timeout`]. The node couldn't receive refutations while
+    /// it was asleep, so all suspicion timeouts are extended by the delay. A delay of more than
+    /// half a probe interval also counts against local health, and a pause is reported as
+    /// [`SwimEvent::Paused`].
+    pub fn handle_late_wake(&mut self, now: Timestamp, late_by: Duration) -> Wakeup {
+        let wakeup = self.classify_wakeup(late_by);
+        self.view.suspicions.postpone(late_by);
+        if late_by > self.context.config.effective_probe_interval() / 2 {
+            self.prober.awareness.record(HealthEvent::WokeLate);
+        }
+        if wakeup == Wakeup::Paused {
+            self.context.report(SwimEvent::Paused { duration: late_by });
+        }
+        // After a sleep this long, other members may have dropped tombstones. During a shorter
+        // sleep, they only lose a tombstone if they restart or an operator removes it.
+        if late_by >= self.context.config.tombstone_ttl_min() {
+            self.handle_suspension(now);
+        }
+        self.finish(now);
+        wakeup
+    }
+
+    /// Reports that this node may have been suspended for a long time.
+    ///
+    /// Because its view could be out of date, the node pings every member. It won't pass on a
+    /// member's record until that member has acked.
+    pub fn handle_suspension(&mut self, now: Timestamp) {
+        let live: Vec<_> = self.view.members.live().map(|(index, _)| index).collect();
+        for index in &live {
+            self.dissemination.queue.remove(*index);
+        }
+        let backlog_until = now + self.context.config.effective_probe_interval();
+        self.view.stale.mark(live.into_iter(), now, backlog_until);
+    }
+}

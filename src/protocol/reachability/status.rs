@@ -1,0 +1,47 @@
+//! The status that applications see.
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+/// Whether a node can reach most of the members that it expects.
+///
+/// This is a local observation, not a quorum. Both sides of a partition are `Connected` for its
+/// first few seconds, and again if enough new members start on the smaller side.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum Reachability {
+    /// The node has no reason to think that the cluster is running without it.
+    Connected,
+    /// Most of the members that the node expects are silent.
+    CutOff,
+    /// The node can't tell, because it has just resumed from a pause, or has just started and has
+    /// yet to reach a member that is connected.
+    ///
+    /// Applications should hold on to existing work but avoid taking on more.
+    #[default]
+    Unknown,
+}
+
+impl Reachability {
+    /// Returns the name used in JSON and scenario files, such as `cut_off`.
+    #[must_use]
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Connected => "connected",
+            Self::CutOff => "cut_off",
+            Self::Unknown => "unknown",
+        }
+    }
+}
+
+/// Formats the status as words, such as `cut off`.
+impl fmt::Display for Reachability {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(match self {
+            Self::CutOff => "cut off",
+            _ => self.as_str(),
+        })
+    }
+}
