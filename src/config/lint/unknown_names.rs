@@ -80,14 +80,20 @@ fn check_metadata_keys(
     diagnostics: &mut Diagnostics,
 ) {
     for name in related_names(keys.iter(), role, diagnostics) {
-        if let Verdict::Refuse(remedy) = judge(&name, settings) {
-            let text = format!(
-                "{} looks like a setting that is indented too far (if it is metadata, use a list \
-                 of key=value)",
-                name.unknown.name
-            );
-            diagnostics.error(None, &name.unknown.source, text, remedy);
-        }
+        let remedy = match judge(&name, settings) {
+            Verdict::Refuse(remedy) => remedy,
+            // Publishing a token does harm even if the node has one already.
+            Verdict::Warn(remedy) if name.intended_key().is_some_and(SettingKey::is_token) => {
+                remedy
+            }
+            Verdict::Ignore | Verdict::Warn(_) => continue,
+        };
+        let text = format!(
+            "{} looks like a setting that is indented too far (if it is metadata, use a list of \
+             key=value)",
+            name.unknown.name
+        );
+        diagnostics.error(None, &name.unknown.source, text, remedy);
     }
 }
 
