@@ -121,7 +121,9 @@ fn judge(name: &Name<'_>, settings: &ResolvedSettings) -> Verdict {
     let intended = name.intended_key();
     let hint = intended.map(|key| format!("did you mean {}?", key.spelled_like(source)));
     let harmless = || hint.clone().map_or(Verdict::Ignore, Verdict::Warn);
-    let is_off = value.is_empty() || (parse::boolean(value) == Some(false) && !name.is_negated());
+    // YAML reads `{token:abc}` as a key without a value.
+    let is_blank = value.is_empty() && !name.unknown.name.contains([':', '=']);
+    let is_off = is_blank || (parse::boolean(value) == Some(false) && !name.is_negated());
     let is_switch = intended.is_some_and(SettingKey::is_tls_switch);
     let switch = settings.setting(&table::TLS_ENABLED);
 

@@ -78,8 +78,10 @@ impl SourceReader<'_> {
 
     fn read_unknown_key(&mut self, leaf: &YamlLeaf<'_>, source: &SettingSource) {
         let path = leaf.path.as_str();
-        if path.split('.').any(|key| key.starts_with(is_special_space)) {
-            let text = format!("unknown key {path}");
+        if (path.split(['.', ':'])).any(|part| part.starts_with(is_special_space)) {
+            // What follows a colon is really the value, which may be a secret.
+            let name = path.split_once(':').map_or(path, |(name, _)| name);
+            let text = format!("unknown key {name}");
             self.diagnostics.error(None, source, text, SPECIAL_SPACE);
         } else if let Some((key, _)) = setting_above(path, &['.', '[']) {
             self.refuse_structure(key, source);
