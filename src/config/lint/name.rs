@@ -47,7 +47,9 @@ pub(super) struct Name<'a> {
     /// The role that the name mentions, or else the node's own.
     pub(super) role: Role,
     /// The normalized name, without any list index.
-    letters: String,
+    pub(super) letters: String,
+    /// The number of list elements given under this name, with any index.
+    pub(super) list_len: usize,
 }
 
 impl<'a> Name<'a> {
@@ -66,6 +68,7 @@ impl<'a> Name<'a> {
             section: Section::of(&letters),
             role: named_role(&letters).unwrap_or(own_role),
             letters,
+            list_len: 0,
         }
     }
 

@@ -3,6 +3,8 @@
 //! An unknown name is normally just a warning, since configurations written for Zeebe contain many
 //! settings that Phalanx has no use for.
 
+use std::collections::BTreeMap;
+
 use super::name::Name;
 use super::section::Section;
 use crate::assemble::admin_tls_trigger;
@@ -13,6 +15,7 @@ use crate::schema::{SettingKey, table};
 use crate::settings::ResolvedSettings;
 use crate::source::java;
 use crate::source::reader::{Leftovers, UnknownName};
+use crate::value::kind::ValueKind;
 use crate::value::list::{self, ListForm};
 use crate::value::parse;
 use phalanx_gossip::member::Role;
@@ -105,14 +108,27 @@ fn related_names<'a>(
 ) -> Vec<Name<'a>> {
     let names = unknown.map(|unknown| Name::new(unknown, role));
     let related = names.filter(|name| !name.is_unrelated());
-    let names: Vec<_> = related.take(NAMES_MAX + 1).collect();
+    let mut names: Vec<_> = related.take(NAMES_MAX + 1).collect();
     let Some(excess) = names.get(NAMES_MAX) else {
+        count_list_elements(&mut names);
         return names;
     };
     let text = format!("more than {NAMES_MAX} names are unknown");
     let remedy = "give Phalanx a configuration of its own";
     diagnostics.error(None, &excess.unknown.source, text, remedy);
     Vec::new()
+}
+
+fn count_list_elements(names: &mut [Name<'_>]) {
+    let mut lens = BTreeMap::<String, usize>::new();
+    for name in &*names {
+        let value = name.unknown.value.expose();
+        let len = list::split(ValueKind::Text, ListForm::Variable, value).count();
+        *lens.entry(name.letters.clone()).or_default() += len;
+    }
+    for name in names {
+        name.list_len = lens[&name.letters];
+    }
 }
 
 fn judge(name: &Name<'_>, settings: &ResolvedSettings) -> Verdict {
@@ -129,7 +145,7 @@ fn judge(name: &Name<'_>, settings: &ResolvedSettings) -> Verdict {
 
     if name.section == Section::Security && value.is_empty() {
         Verdict::Refuse("set a value or remove it".to_owned())
-    } else if intended.is_some_and(|key| is_satisfied(key, value, is_off, settings))
+    } else if intended.is_some_and(|key| is_satisfied(key, name, is_off, settings))
         || name.section == Section::Lookalike
         || name.unknown.name == COMPOSE_TOKEN
     {
@@ -171,18 +187,31 @@ fn is_protection(key: &SettingKey, value: &str) -> bool {
     key.guards_access() || (key.is(&table::CONTACT_POINTS) && value.contains('@'))
 }
 
-/// Returns whether the node already has any protection that setting `key` to `value` would give it.
-fn is_satisfied(key: &SettingKey, value: &str, is_off: bool, settings: &ResolvedSettings) -> bool {
+/// Returns whether the node already has any protection that `name` would give it, if it were `key`.
+fn is_satisfied(
+    key: &SettingKey,
+    name: &Name<'_>,
+    is_off: bool,
+    settings: &ResolvedSettings,
+) -> bool {
+    let value = name.unknown.value.expose().trim();
     let (spec, setting) = (key.spec, settings.setting(key.spec));
     let is_in_effect = |text| setting.has_value(text);
     // These two protect the node by being turned off.
     let is_strict_when_off = key.is(&table::UDP_ENABLED) || key.is(&table::SYSTEM_ROOTS);
-    let asks_for_nothing = (is_off && !is_strict_when_off) || key.is_default(value);
+    let is_weaker_than_default = (key.is(&table::SYSTEM_ROOTS) && is_in_effect("true"))
+        || (key.is(&table::SSL_CLIENT_AUTH) && is_in_effect("none"))
+        || (key.is(&table::DIAL_BACK) && is_in_effect("off"))
+        || (key.is(&table::FILE_PERMISSIONS) && is_in_effect("ignore"));
+    let asks_for_nothing =
+        (is_off && !is_strict_when_off) || (key.is_default(value) && !is_weaker_than_default);
+    // Repeating only some of the rules asks to admit fewer peers.
+    let omits_rules = key.is_identity_rule() && name.list_len < setting.values.len();
     let is_repeated = is_in_effect(value)
         || (spec.is_list && list::split(spec.kind, ListForm::Variable, value).all(is_in_effect));
     // A token in a file can't be compared, and a certificate enables management TLS by itself.
     let is_set_otherwise = !setting.is_set()
         && ((key.is_token() && settings.restricts(key))
             || (key.is(&table::SSL_ENABLED) && admin_tls_trigger(settings).is_some()));
-    asks_for_nothing || is_repeated || is_set_otherwise
+    asks_for_nothing || (is_repeated && !omits_rules) || is_set_otherwise
 }
