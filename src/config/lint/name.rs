@@ -82,6 +82,7 @@ impl<'a> Name<'a> {
     /// Returns the key that this name most likely stands for.
     pub(super) fn intended_key(&self) -> Option<&'static SettingKey> {
         self.overindented_key()
+            .or_else(|| self.nested_admin_token())
             .or_else(|| self.closest_key(Self::is_misplaced))
             .or_else(|| self.misspelled_key())
             .or_else(|| self.token_key())
@@ -130,6 +131,20 @@ impl<'a> Name<'a> {
             let below_root = path.strip_prefix(&root).filter(|_| is_under_zeebe);
             self.letters.ends_with(below_root.unwrap_or(&path))
         })
+    }
+
+    /// Finds the management port's token under a role's section, as in
+    /// `ZEEBE_BROKER_MANAGEMENT_TOKEN`, which would otherwise be taken for the join token.
+    fn nested_admin_token(&self) -> Option<&'static SettingKey> {
+        let (sections, rest) = self.letters.split_once("management")?;
+        let row: &SettingSpec = match strip_sections(rest) {
+            "token" => &table::ADMIN_TOKEN,
+            "tokenfile" => &table::ADMIN_TOKEN_FILE,
+            _ => return None,
+        };
+        strip_sections(sections)
+            .is_empty()
+            .then(|| row.key(self.role))
     }
 
     /// Returns whether the name is `key`'s last part, preceded by nothing but section names.
