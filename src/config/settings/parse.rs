@@ -154,6 +154,9 @@ fn template_mistake(key: &SettingKey, raw: RawText<'_>) -> Option<&'static str> 
         "remove the quotes, which are being read as part of the value"
     } else if raw.is_from_string && opens_wrapped_list(key.spec.kind, text) {
         "write the list without brackets or quotes, as in a,b,c"
+    } else if raw.is_from_string && text.split_whitespace().next() == Some("-") && text != "-" {
+        "the dash is being read as part of the value; remove any `|` before the list, and replace \
+         no-break spaces with ordinary ones"
     } else if !key.is_identity_rule() && text.contains("$(") {
         "the variable was not expanded (Kubernetes only expands $(NAME) if NAME is defined first)"
     } else if is_advertised_host(key) && text.contains(':') && text.contains('%') {

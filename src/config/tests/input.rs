@@ -130,6 +130,18 @@ fn string_with_one_valid_reading_is_accepted() {
 }
 
 #[test]
+fn dash_of_a_broken_sequence_is_refused() {
+    for (key, value) in [
+        (METADATA, ":\n  -\u{a0}rack=r1\n  -\u{a0}tier=web"),
+        (METADATA, ": |\n  - rack=r1\n  - tier=web"),
+        (NAME, ":\n  -\u{a0}node-1"),
+    ] {
+        let error = values(key, value).unwrap_err();
+        assert!(error.contains("the dash is being read"), "{value}: {error}");
+    }
+}
+
+#[test]
 fn string_with_two_valid_readings_is_refused() {
     for (key, value) in [
         (VOTERS, "0;1;2"),
