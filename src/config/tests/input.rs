@@ -25,7 +25,11 @@ fn node_id(file: impl AsRef<[u8]>) -> Result<(usize, String), String> {
     let path = tempfile::NamedTempFile::new().unwrap();
     fs::write(&path, file).unwrap();
     let loaded = load(Role::Broker, Some(path.path()), std::iter::empty());
-    let settings = loaded.map_err(|error| error.to_string())?.settings;
+    let describe = |error: ConfigError| match error {
+        ConfigError::Read { cause, .. } => cause.to_string(),
+        other => other.to_string(),
+    };
+    let settings = loaded.map_err(describe)?.settings;
     let source = settings.setting(&table::NODE_ID).source.to_string();
     let line = source.rsplit(':').nth(1).unwrap_or_default().to_owned();
     Ok((settings.get(&table::NODE_ID), line))
@@ -295,6 +299,20 @@ fn line_appended_in_another_encoding_is_refused() {
                 assert!(error.contains("another encoding"), "{error}");
             }
         }
+    }
+}
+
+#[test]
+fn setting_appended_to_unterminated_utf16_line_is_refused() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    for start in ["\u{feff}# note", "\u{feff}a: b"] {
+        let utf16 = start.encode_utf16().flat_map(u16::to_le_bytes);
+        fs::write(&file, Vec::from_iter(utf16.chain(CLEAN.bytes()))).unwrap();
+        let error = load(Role::Broker, Some(file.path()), std::iter::empty()).unwrap_err();
+        assert!(
+            format!("{error:?}").contains("another encoding"),
+            "{error:?}"
+        );
     }
 }
 
