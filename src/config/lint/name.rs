@@ -114,7 +114,8 @@ impl<'a> Name<'a> {
 
     /// Returns whether the name is like `disableTls`, for which `false` asks for a protection.
     pub(super) fn is_negated(&self) -> bool {
-        self.letters.contains("disable") || self.letters.contains("insecure")
+        let mut words = ["disable", "insecure", "nossl", "notls"].into_iter();
+        words.any(|word| self.letters.contains(word))
     }
 
     /// Finds a security setting whose whole section was indented under another one, as in
