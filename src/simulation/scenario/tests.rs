@@ -98,8 +98,21 @@ fn default_expectation_accepts_endless_pause() {
 }
 
 #[test]
-fn frozen_node_must_be_dropped() {
-    let text = "{duration: 11s, nodes: {count: 3}, timeline: [{at: 10s, pause: n3}]}";
+fn default_expectation_accepts_pause_that_nobody_has_noticed() {
+    for rest in [
+        "duration: 11s\ntimeline: [{at: 10s, pause: n3}]",
+        "duration: 70s\ntimeline: [{at: 10s, pause: all}]",
+        "duration: 60500ms\ntimeline: [{at: 10s, pause: n3, for: 1s, every: 10s}]",
+    ] {
+        let text = format!("nodes: {{count: 3}}\n{rest}");
+        assert_eq!(failure_of(&text), None, "{rest}");
+    }
+}
+
+#[test]
+fn frozen_node_does_not_excuse_other_wrong_views() {
+    let text = "{duration: 61s, nodes: {count: 4}, \
+                timeline: [{at: 10s, pause: n3}, {at: 60s, vanish: n4}]}";
     let failure = failure_of(text).unwrap();
     assert!(failure.message.contains("expected 2"), "{failure}");
 }
@@ -591,7 +604,7 @@ fn scenario_fails_if_fault_or_expectation_has_no_effect() {
 fn scenario_expectation_fails_when_all_nodes_are_down() {
     let text = HALVES.replace(SPLIT, "at: 5s, crash: all");
     for (predicate, expected) in [
-        ("views: truth", "all nodes are down or paused for good"),
+        ("views: truth", "all nodes are down"),
         ("seen: {who: n1, as: alive}", "no running node can see n1"),
         ("metadata: {who: n1, key: a}", "no running node can see n1"),
     ] {
