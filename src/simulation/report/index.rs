@@ -68,10 +68,11 @@ pub fn is_index_page(contents: &[u8]) -> bool {
     String::from_utf8_lossy(contents).contains(r#"name="generator" content="phalanx simulate""#)
 }
 
-/// Returns whether a report shows a failure, given at least the start of its contents.
+/// Returns whether a report shows a failure, given its contents.
 #[must_use]
-pub fn is_failure_page(head: &str) -> bool {
-    head.contains("<title>FAIL: ")
+pub fn is_failure_page(contents: &str) -> bool {
+    // Quotes in users' text are escaped, so only the page's data can match.
+    contents.contains(r#""failure":{"#)
 }
 
 fn earlier_notice(reports: usize, failures: usize) -> String {

@@ -22,7 +22,7 @@ use phalanx_simulation::scenario::{RunOutcome, ScenarioCase, SimRunner};
 /// Leaves room for a number, the seed and a suffix in a file name of 255 bytes.
 const STEM_LEN_MAX: usize = 200;
 
-/// A report's [`source_tag`] and verdict lie within this many bytes of its start.
+/// A report's [`source_tag`] lies within this many bytes of its start.
 const HEAD_LEN: u64 = 512;
 
 const SOURCE_TAG_START: &str = r#"<meta name="scenario-file""#;
@@ -206,14 +206,13 @@ impl PageIndex {
         let written: HashSet<_> = self.runs.iter().flat_map(|run| &run.href).collect();
         let mut reports: Vec<_> = pages_in(directory)
             .filter(|(_, page)| !written.contains(&link_to(page)))
+            .filter(|(_, page)| read_head(page).contains(SOURCE_TAG_START))
             .filter_map(|(_, page)| {
-                let head = read_head(&page);
-                let report = EarlierReport {
+                Some(EarlierReport {
                     name: page.file_name()?.to_string_lossy().into_owned(),
                     href: link_to(&page),
-                    has_failed: is_failure_page(&head),
-                };
-                head.contains(SOURCE_TAG_START).then_some(report)
+                    has_failed: is_failure_page(&fs::read_to_string(&page).ok()?),
+                })
             })
             .collect();
         reports.sort_by(|one, other| one.name.cmp(&other.name));

@@ -400,6 +400,9 @@ fn index_points_out_reports_from_earlier_runs() {
     simulate(&dir, &[("a.yaml", INTERRUPTED)], "1..3");
     assert!(!read_page(&dir, "index.html").contains("earlier run"));
     std::fs::write(dir.path().join("pages/chapter-1.html"), "my book").unwrap();
+    // Reports written by 0.2.0 have no verdict in their titles.
+    let untitled = read_page(&dir, "a-3.html").replace("<title>FAIL: ", "<title>");
+    std::fs::write(dir.path().join("pages/a-3.html"), untitled).unwrap();
 
     simulate(&dir, &[("a.yaml", PASSING)], "1");
     let index = read_page(&dir, "index.html");
