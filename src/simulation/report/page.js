@@ -464,11 +464,16 @@ const actions = {
 };
 for (const [id, action] of Object.entries(actions)) byId(id).addEventListener("click", action);
 const keys = { "+": "closer", "-": "farther", ArrowLeft: "earlier", ArrowRight: "later", 0: "all" };
+/* Browsers ignore a flood of history changes, so a held key is only recorded when it is released. */
+let isKeyRepeating = false;
 document.addEventListener("keydown", (event) => {
   /* With a modifier, these keys zoom the page or go through the browser's history. */
   if (event.ctrlKey || event.metaKey || event.altKey || event.target === byId("filter")) return;
+  isKeyRepeating = event.repeat;
   if (keys[event.key]) actions[keys[event.key]]();
+  isKeyRepeating = false;
 });
+document.addEventListener("keyup", (event) => { if (keys[event.key]) recordView(); });
 /* The keyboard's counterpart to hovering describes a lane at the end of the visible range. */
 byId("chart").addEventListener("focusin", ({ target }) => {
   if (target.dataset.node) point(view.to, Number(target.dataset.node));
@@ -496,6 +501,10 @@ const opensTranscript = data.failure !== null;
 function go(changes) {
   Object.assign(view, changes);
   draw();
+  if (!isKeyRepeating) recordView();
+}
+
+function recordView() {
   if (address() !== location.href) history.pushState(null, "", address());
 }
 

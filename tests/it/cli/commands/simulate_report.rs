@@ -639,6 +639,20 @@ fn browser_report_address_describes_the_view() {
     open_page(&page, &dir, "a-1.html#to=1h&from=2s&node=nobody");
     let address = page.address();
     assert!(address.ends_with("html#from=2&to=20.1"), "{address}");
+
+    // A held key must not use up the browser's allowance of history changes.
+    open_page(&page, &dir, "a-1.html#from=1&to=1.02");
+    let added = page.run(
+        "const before = history.length;
+        const send = (type, repeat) =>
+            document.dispatchEvent(new KeyboardEvent(type, { key: 'ArrowRight', repeat }));
+        for (let i = 0; i < 300; i++) send('keydown', true);
+        send('keyup', false);
+        return history.length - before",
+    );
+    assert_eq!(added, 1);
+    let address = page.address();
+    assert!(address.ends_with("html#from=4&to=4.02"), "{address}");
     assert_eq!(page.console_errors(), [""; 0]);
 }
 
