@@ -35,8 +35,10 @@ function clock(at) {
   return day + time.toLocaleTimeString("en-GB");
 }
 
-// Converts the UTC times in one of the node's messages to local ones.
-const withLocalTimes = (text) => text.replace(/\d{4}-\d\d-\d\d[T ]\d\d:\d\d:\d\dZ/g, (at) => clock(at.replace(" ", "T")));
+// Converts the UTC times in one of the node's messages to local ones, unless they are part of a longer word,
+// such as a member id.
+const withLocalTimes = (text) =>
+  text.replace(/(?<![^\s(])\d{4}-\d\d-\d\d[T ]\d\d:\d\d:\d\dZ(?![\w-])/g, (at) => clock(at.replace(" ", "T")));
 
 const moment = (at) => el("time", { datetime: at, title: at }, clock(at));
 const age = (at) => el("time", { datetime: at, title: at, "data-age": "" }, `${elapsed(at)} ago`);

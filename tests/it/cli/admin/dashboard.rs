@@ -766,6 +766,28 @@ fn browser_dashboard_follows_gateway_without_losing_focus() {
 
 #[ignore = "slow; run by `.ci/run book`"]
 #[test]
+fn browser_dashboard_keeps_time_in_member_id() {
+    let Some(page) = BrowserPage::open() else {
+        return;
+    };
+    let fixture = BrokerFixture::new(2);
+    let _brokers = fixture.start_cluster(&[BrokerSecurity::Plain, BrokerSecurity::Plain]);
+    visit(&page, &fixture);
+    let id = "web-2026-01-05T20:00:00Z";
+    let args = format!(
+        "gateway --id {id} --bind 127.0.0.1:0 --management-port=-1 --join 127.0.0.1:{}",
+        fixture.port(0)
+    );
+    let _gateway = ChildProcess::spawn(
+        "web",
+        phalanx(&[]).args(args.split(' ')),
+        fixture.directory(),
+    );
+    page.wait_for("#timeline", &format!("member {id} joined"));
+}
+
+#[ignore = "slow; run by `.ci/run book`"]
+#[test]
 fn browser_dashboard_says_which_end_refused() {
     let Some(page) = BrowserPage::open() else {
         return;
