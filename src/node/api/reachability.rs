@@ -77,7 +77,9 @@ impl Node {
     /// A pause or a partition can get a node declared dead without ever cutting it off, and it then
     /// gets its keys back unaware that they may have changed. To avoid serving stale data, check the
     /// epoch before each use of a cache, and discard anything that was cached in an earlier epoch.
-    /// Unlike an event, the new epoch is visible as soon as the node is connected again.
+    /// Unlike an event, the new epoch is visible as soon as the node is connected again. If the
+    /// partition was brief, and either only blocked one direction or coincided with a metadata
+    /// update, the epoch may change a moment after the heal instead.
     ///
     /// The epoch errs on the safe side, so a false suspicion also changes it. It isn't a fencing
     /// token, since each node counts for itself and two members can briefly own the same key.

@@ -75,8 +75,9 @@ async fn check_fault(
     }
     let has_returned = usurper.wait_until(|live| live.get(node.id()).is_some());
     timeout(SETTLE, has_returned).await??;
-    // A node that needn't refute anything only finds out a moment after its peers.
-    if !publishes {
+    // A node that issued its newer record during the fault only finds out a moment after its peers.
+    // A mute node does so too, since it still hears the accusations and refutes them in vain.
+    if !publishes && !matches!(fault, Fault::Mute) {
         let epoch = node.ownership_epoch();
         assert!(epoch.is_none() || epoch > latest, "{case}, on its return");
     }
