@@ -9,7 +9,7 @@
 //! lock never sees a refutation or a new status without the epoch that goes with it.
 
 use phalanx_common::Timestamp;
-use phalanx_gossip::member::MemberVersion;
+use phalanx_gossip::member::{Incarnation, MemberVersion};
 use phalanx_protocol::{Event, Membership};
 
 /// How many failure timeouts a partition may take to heal without the node having been cut off.
@@ -43,14 +43,19 @@ impl OwnershipEpoch {
     }
 
     pub(crate) fn record(&mut self, now: Timestamp, core: &Membership, event: &Event) {
+        // A record issued during a partition, for example to publish metadata, revives this node
+        // without a further refutation. The only sign of the heal is then that the members it
+        // suspected or declared dead turn out to have been running.
+        let has_recent_record = self.issued_at.is_some_and(|at| {
+            now.saturating_since(at) / BRIEF_PARTITION_TIMEOUTS <= core.failure_timeout()
+        });
         let is_interrupted = match event {
             Event::Paused { .. } | Event::ReachabilityGained { .. } => true,
-            // A record issued during a partition, for example to publish metadata, revives this
-            // node without a refutation. The only sign of the heal is then that the members it
-            // suspected turn out to be alive.
-            Event::MemberRefuted(_) => self.issued_at.is_some_and(|at| {
-                now.saturating_since(at) / BRIEF_PARTITION_TIMEOUTS <= core.failure_timeout()
-            }),
+            Event::MemberRefuted(_) => has_recent_record,
+            // A process that has only just started has yet to refute anything.
+            Event::MemberJoined(member) => {
+                has_recent_record && member.version().incarnation > Incarnation::FIRST
+            }
             _ => false,
         };
         self.interruptions += u64::from(is_interrupted);
