@@ -15,3 +15,5 @@ expect:
     - {traffic: {messages: 5}, from: rack.start + 130s}
   eventually:
     - {within: 130s, of: rack.start, views: truth}
+  finally:
+    - {views: truth}
