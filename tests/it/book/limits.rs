@@ -14,12 +14,12 @@ const SCENARIO: &str = "simulation/scenario/spec/limits.rs";
 #[rustfmt::skip]
 const LIMITS: &[(&str, &str, &str)] = &[
     ("**Settings**", "", ""),
-    ("configuration or scenario file", "config/source/mod.rs", "{FILE_LEN_MAX bytes}"),
+    ("configuration or scenario file", "config/source/file.rs", "{FILE_LEN_MAX bytes}"),
     ("YAML with settings, after expanding aliases", "config/source/yaml.rs", "{SIZE_MAX bytes}, counting {NODE_SIZE bytes} extra per value, and {DEPTH_MAX} levels"),
     ("a key's full name", "config/source/flatten.rs", "{NAME_LEN_MAX bytes}"),
-    ("a value, except for PEM and secrets", "config/setting_text.rs", "{VALUE_LEN_MAX bytes}"),
-    ("a list", "config/value/list.rs", "{ELEMENTS_MAX} elements, or {RULES_MAX} and {RULES_SIZE_MAX bytes} for `peerIdentity`"),
-    ("unknown keys and variables", "config/lint/unknown_keys.rs", "{UNKNOWN_NAMES_MAX}"),
+    ("a value, except for PEM and secrets", "config/settings/parse.rs", "{VALUE_LEN_MAX bytes}"),
+    ("a list", "config/settings/parse.rs", "{ELEMENTS_MAX} elements, or {RULES_MAX} and {RULES_SIZE_MAX bytes} for `peerIdentity`"),
+    ("unknown keys and variables", "config/lint/unknown_names.rs", "{NAMES_MAX}"),
     ("**Cluster**", "", ""),
     ("live members", "gossip/swim/state/index.rs", "{MEMBERS_MAX}, but see the next row"),
     ("the member list sent during a join", "node/transport/link.rs", "{QUEUE_LEN_MAX bytes}, or about 41,000 members with the longest ids"),
