@@ -37,7 +37,7 @@ pub(super) fn limited_user(uid: u32) -> Option<Vec<String>> {
 
 #[test]
 #[ignore = "slow; run by `.ci/run root`"]
-fn broker_renews_certificate_during_thread_shortage() {
+fn broker_outlasts_thread_shortage_and_then_renews() {
     let Some(user) = limited_user(61938) else {
         return;
     };
@@ -48,23 +48,32 @@ fn broker_renews_certificate_during_thread_shortage() {
         .args(&user)
         .args([env!("CARGO_BIN_EXE_phalanx"), "broker"])
         .envs(fixture.variables(0, &security, &[0]))
-        .env("ZEEBE_BROKER_NETWORK_SECURITY_RELOADINTERVAL", "15s");
+        .env("ZEEBE_BROKER_NETWORK_SECURITY_RELOADINTERVAL", "2s");
     let broker = ChildProcess::spawn("broker", &mut command, fixture.directory());
     wait_until("the broker serves requests", TIMEOUT, || {
         request(fixture.admin_port(0), "GET", "/members")
     });
 
-    let limited = isolated_command("env")
-        .args(&user)
-        .args(["prlimit", "--nproc=1"])
-        .arg(format!("--pid={}", broker.id()))
-        .status();
-    assert!(limited.unwrap().success());
+    // Only the soft limit is lowered, so that the same user can raise it again.
+    let set_limit = |tasks: u32| {
+        let status = isolated_command("env")
+            .args(&user)
+            .arg("prlimit")
+            .arg(format!("--nproc={tasks}:"))
+            .arg(format!("--pid={}", broker.id()))
+            .status();
+        assert!(status.unwrap().success());
+    };
+    set_limit(1);
     let BrokerSecurity::Tls(files) = security else {
         unreachable!("the fixture issued a certificate");
     };
     let renewed = TestCa::new("next").issue("node-0");
     fs::write(files.key, renewed.key).unwrap();
     fs::write(files.chain, renewed.chain).unwrap();
+    broker.wait_for_stderr("raise the task limit");
+    request(fixture.admin_port(0), "GET", "/members").unwrap();
+
+    set_limit(2_000);
     broker.wait_for_stderr("is_renewed=true");
 }
