@@ -9,7 +9,7 @@
 //! lock never sees a refutation or a new status without the epoch that goes with it.
 
 use phalanx_common::Timestamp;
-use phalanx_gossip::member::{Incarnation, MemberVersion};
+use phalanx_gossip::member::MemberVersion;
 use phalanx_protocol::{Event, Membership};
 
 /// How many failure timeouts a partition may take to heal without the node having been cut off.
@@ -52,9 +52,9 @@ impl OwnershipEpoch {
         let is_interrupted = match event {
             Event::Paused { .. } | Event::ReachabilityGained { .. } => true,
             Event::MemberRefuted(_) => has_recent_record,
-            // A process that has only just started has yet to refute anything.
             Event::MemberJoined(member) => {
-                has_recent_record && member.version().incarnation > Incarnation::FIRST
+                let started_at = Timestamp::from_millis(member.generation().get());
+                has_recent_record && started_at + core.failure_timeout() <= now
             }
             _ => false,
         };
