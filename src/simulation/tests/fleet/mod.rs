@@ -38,3 +38,10 @@ fn check_histories(seeds: impl Iterator<Item = u64>) {
 fn fleets_keep_their_promises() {
     check_histories(seeds(1..=200));
 }
+
+/// One of 44 survivors was slower than the rest to gather witnesses, and stopped at the next loss.
+#[test]
+#[ignore = "slow without --release"]
+fn survivors_of_large_loss_agree() {
+    check_histories([5090].into_iter());
+}
