@@ -185,7 +185,7 @@ fn load_trees<'a>(
     environment: impl Iterator<Item = (String, String)>,
     flags: &[FlagValue],
 ) -> Result<LoadedConfig, ConfigError> {
-    let mut diagnostics = Diagnostics::default();
+    let mut diagnostics = Diagnostics::new(consumer);
     let mut reader = SourceReader::new(role, &mut diagnostics);
     let mut from_file = Layer::default();
     for (file, root) in trees {
@@ -197,10 +197,8 @@ fn load_trees<'a>(
 
     let settings = ResolvedSettings::resolve(role, &from_file, &overrides, &mut diagnostics);
     lint::check(role, consumer, &settings, &leftovers, &mut diagnostics);
-    diagnostics.discard_unused(consumer);
     let source_warnings = diagnostics.warnings.len();
     let (node, admin) = validate::build_config(role, consumer, &settings, &mut diagnostics);
-    diagnostics.discard_unused(consumer);
     if diagnostics.errors.is_empty() {
         return Ok(LoadedConfig {
             node,

@@ -5,6 +5,7 @@ use crate::schema::{self, SettingKey, SettingSpec, table};
 use crate::source::flatten::NAME_LEN_MAX;
 use crate::source::reader::UnknownName;
 use crate::spelling::normalize;
+use crate::value::parse;
 use phalanx_gossip::member::Role;
 
 /// The words that make up section names, used to recognise a setting in the wrong section.
@@ -79,7 +80,8 @@ impl<'a> Name<'a> {
             && self.misspelled_key().is_none()
     }
 
-    /// Returns the key that this name most likely stands for.
+    /// Returns the key that this name most likely stands for, trying exact matches in the wrong
+    /// place first, then typos, and finally looser matches that only protections get.
     pub(super) fn intended_key(&self) -> Option<&'static SettingKey> {
         self.overindented_key()
             .or_else(|| self.nested_admin_token())
@@ -112,10 +114,18 @@ impl<'a> Name<'a> {
         }
     }
 
-    /// Returns whether the name is like `disableTls`, for which `false` asks for a protection.
-    pub(super) fn is_negated(&self) -> bool {
-        let mut words = ["disable", "insecure", "nossl", "notls"].into_iter();
-        words.any(|word| self.letters.contains(word))
+    pub(super) fn value(&self) -> &str {
+        self.unknown.value.expose().trim()
+    }
+
+    /// Returns whether the value is blank, or turns off what the name refers to.
+    pub(super) fn is_off(&self) -> bool {
+        // YAML reads `{token:abc}` as a key without a value.
+        let is_blank = self.value().is_empty() && !self.unknown.name.contains([':', '=']);
+        // For a name like `disableTls`, `false` asks for a protection.
+        let mut negations = ["disable", "insecure", "nossl", "notls"].into_iter();
+        let is_negated = negations.any(|word| self.letters.contains(word));
+        is_blank || (parse::boolean(self.value()) == Some(false) && !is_negated)
     }
 
     /// Finds a security setting whose whole section was indented under another one, as in

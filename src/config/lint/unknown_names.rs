@@ -17,13 +17,45 @@ use crate::source::java;
 use crate::source::reader::{Leftovers, UnknownName};
 use crate::value::kind::ValueKind;
 use crate::value::list::{self, ListForm};
-use crate::value::parse;
 use phalanx_gossip::member::Role;
 
 /// The maximum number of unknown names, each of which is compared with every setting.
 const NAMES_MAX: usize = 4_096;
 /// The book's Compose example exports this variable, so it mustn't stop a node in the same shell.
 const COMPOSE_TOKEN: &str = "PHALANX_TOKEN";
+
+/// What an unknown name asks for, regardless of the node's other settings.
+enum Request {
+    /// A blank entry among the TLS settings, which may have lost its value or its children.
+    BlankRule,
+    /// TLS for Zeebe's clients, which is easily mistaken for TLS between nodes.
+    ClientTls,
+    Nothing,
+    /// Something that mentions TLS, but doesn't resemble the switch.
+    PossiblyTls,
+    /// A token, an identity rule or anything else that guards access.
+    Protection,
+    /// TLS between nodes.
+    Tls,
+}
+
+impl Request {
+    fn of(name: &Name<'_>, intended: Option<&SettingKey>) -> Self {
+        let has_token =
+            |key: &SettingKey| key.is(&table::CONTACT_POINTS) && name.value().contains('@');
+        match (name.section, intended) {
+            (Section::Lookalike, _) => Self::Nothing,
+            (Section::Security, _) if name.value().is_empty() => Self::BlankRule,
+            _ if name.unknown.name == COMPOSE_TOKEN => Self::Nothing,
+            (_, Some(key)) if key.guards_access() || has_token(key) => Self::Protection,
+            (Section::ClientSecurity, _) => Self::ClientTls,
+            (_, Some(key)) if key.is_tls_switch() => Self::Tls,
+            (Section::Security, _) => Self::Protection,
+            _ if name.may_enable_tls() => Self::PossiblyTls,
+            _ => Self::Nothing,
+        }
+    }
+}
 
 /// What to do about an unknown name, and what to tell the operator.
 enum Verdict {
@@ -131,70 +163,50 @@ fn count_list_elements(names: &mut [Name<'_>]) {
     }
 }
 
+/// Refuses a name if the node would lack what it asks for.
 fn judge(name: &Name<'_>, settings: &ResolvedSettings) -> Verdict {
-    let UnknownName { value, source, .. } = name.unknown;
-    let value = value.expose().trim();
+    let source = &name.unknown.source;
     let intended = name.intended_key();
     let hint = intended.map(|key| format!("did you mean {}?", key.spelled_like(source)));
-    let harmless = || hint.clone().map_or(Verdict::Ignore, Verdict::Warn);
-    // YAML reads `{token:abc}` as a key without a value.
-    let is_blank = value.is_empty() && !name.unknown.name.contains([':', '=']);
-    let is_off = is_blank || (parse::boolean(value) == Some(false) && !name.is_negated());
-    let is_switch = intended.is_some_and(SettingKey::is_tls_switch);
+    let is_unmet = !intended.is_some_and(|key| is_satisfied(key, name, settings));
+    let lacks_tls = is_unmet && !name.is_off() && !settings.get(&table::TLS_ENABLED);
     let switch = settings.setting(&table::TLS_ENABLED);
+    let switch_name = switch.name(source);
 
-    if name.section == Section::Security && value.is_empty() {
-        Verdict::Refuse("set a value or remove it".to_owned())
-    } else if intended.is_some_and(|key| is_satisfied(key, name, is_off, settings))
-        || name.section == Section::Lookalike
-        || name.unknown.name == COMPOSE_TOKEN
-    {
-        harmless()
-    } else if intended.is_some_and(|key| is_protection(key, value))
-        || (name.section == Section::Security && !is_switch)
-    {
-        let look_up = "remove it, or look up its name with `phalanx config env`";
-        Verdict::Refuse(hint.unwrap_or_else(|| look_up.to_owned()))
-    } else if name.section == Section::ClientSecurity {
-        Verdict::Warn(format!(
+    match Request::of(name, intended) {
+        Request::BlankRule => Verdict::Refuse("set a value or remove it".to_owned()),
+        Request::Protection if is_unmet => {
+            let look_up = "remove it, or look up its name with `phalanx config env`";
+            Verdict::Refuse(hint.unwrap_or_else(|| look_up.to_owned()))
+        }
+        Request::ClientTls if is_unmet => Verdict::Warn(format!(
             "it only applies to Zeebe clients; for TLS between nodes, set {}",
             table::TLS_ENABLED.key(name.role).spelled_like(source)
-        ))
-    } else if is_off || settings.get(&table::TLS_ENABLED) {
-        harmless()
-    } else if is_switch && switch.is_explicit() {
-        Verdict::Refuse(format!(
-            "it asks for TLS, but {} turns TLS off; set {} to true, or remove this setting",
-            switch.source,
-            switch.name(source)
-        ))
-    } else if is_switch {
-        let switch = switch.name(source);
-        Verdict::Refuse(format!("did you mean {switch}? Set that to true instead"))
-    } else if !switch.is_explicit() && name.may_enable_tls() {
-        Verdict::Refuse(hint.unwrap_or_else(|| {
+        )),
+        Request::Tls if lacks_tls => Verdict::Refuse(if switch.is_explicit() {
             format!(
-                "it might be meant to enable TLS; set {} to true or false (false lets anyone join)",
-                switch.name(source)
+                "it asks for TLS, but {} turns TLS off; set {switch_name} to true, or remove this \
+                 setting",
+                switch.source
             )
-        }))
-    } else {
-        harmless()
+        } else {
+            format!("did you mean {switch_name}? Set that to true instead")
+        }),
+        Request::PossiblyTls if lacks_tls && !switch.is_explicit() => {
+            Verdict::Refuse(hint.unwrap_or_else(|| {
+                format!(
+                    "it might be meant to enable TLS; set {switch_name} to true or false (false \
+                     lets anyone join)"
+                )
+            }))
+        }
+        _ => hint.map_or(Verdict::Ignore, Verdict::Warn),
     }
 }
 
-fn is_protection(key: &SettingKey, value: &str) -> bool {
-    key.guards_access() || (key.is(&table::CONTACT_POINTS) && value.contains('@'))
-}
-
 /// Returns whether the node already has any protection that `name` would give it, if it were `key`.
-fn is_satisfied(
-    key: &SettingKey,
-    name: &Name<'_>,
-    is_off: bool,
-    settings: &ResolvedSettings,
-) -> bool {
-    let value = name.unknown.value.expose().trim();
+fn is_satisfied(key: &SettingKey, name: &Name<'_>, settings: &ResolvedSettings) -> bool {
+    let value = name.value();
     let (spec, setting) = (key.spec, settings.setting(key.spec));
     let is_in_effect = |text| setting.has_value(text);
     // These two protect the node by being turned off.
@@ -203,8 +215,8 @@ fn is_satisfied(
         || (key.is(&table::SSL_CLIENT_AUTH) && is_in_effect("none"))
         || (key.is(&table::DIAL_BACK) && is_in_effect("off"))
         || (key.is(&table::FILE_PERMISSIONS) && is_in_effect("ignore"));
-    let asks_for_nothing =
-        (is_off && !is_strict_when_off) || (key.is_default(value) && !is_weaker_than_default);
+    let asks_for_nothing = (name.is_off() && !is_strict_when_off)
+        || (key.is_default(value) && !is_weaker_than_default);
     // Repeating only some of the rules asks to admit fewer peers.
     let omits_rules = key.is_identity_rule() && name.list_len < setting.values.len();
     let is_repeated = is_in_effect(value)

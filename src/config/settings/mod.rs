@@ -10,6 +10,7 @@ pub use setting::Setting;
 
 use std::sync::LazyLock;
 
+use crate::consumer::Consumer;
 use crate::diagnostic::Diagnostics;
 use crate::origin::SettingSource;
 use crate::schema::{self, Row, SettingKey, SettingSpec, Shape, table};
@@ -150,7 +151,7 @@ fn report_blank(blank: &RawValue, in_file: Option<&RawValue>, diagnostics: &mut 
         return;
     }
     let is_default = |raw| {
-        let parsed = parse::setting(raw, &mut Diagnostics::default());
+        let parsed = parse::setting(raw, &mut Diagnostics::new(Consumer::Daemon));
         parsed.is_some_and(|setting| setting.has_default_value())
     };
     if let Some(discarded) = in_file.filter(|raw| !raw.is_blank && !is_default(raw)) {

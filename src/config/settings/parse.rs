@@ -51,7 +51,7 @@ pub(super) fn setting(raw: &RawValue, diagnostics: &mut Diagnostics) -> Option<S
                          break before its @"
                     );
                 }
-                diagnostics.errors.push(error);
+                diagnostics.push_error(error);
                 return None;
             }
         }
