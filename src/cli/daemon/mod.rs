@@ -2,6 +2,8 @@
 
 pub(super) mod log;
 pub(super) mod nonblocking;
+#[cfg(target_os = "linux")]
+pub(super) mod reload;
 pub(super) mod signals;
 pub(super) mod start_failure;
 #[cfg(unix)]

@@ -4,8 +4,9 @@
 //! socket and running the unit's commands.
 
 use std::fs;
+use std::io::Write;
 use std::os::linux::net::SocketAddrExt;
-use std::os::unix::net::{SocketAddr, UnixDatagram};
+use std::os::unix::net::{SocketAddr, UnixDatagram, UnixListener, UnixStream};
 
 use phalanx_test_support::{isolated_command, read_file};
 
@@ -147,7 +148,6 @@ impl Service {
             .replace("/etc/phalanx/", "");
         let mut variables = fixture.variables(0, &BrokerSecurity::Plain, &[0]);
         variables.push(("PHALANX", env!("CARGO_BIN_EXE_phalanx").to_owned()));
-        variables.push(("PHALANX_ADMIN", fixture.admin_url(0)));
         variables.extend(management_token.map(|it| ("MANAGEMENT_SERVER_TOKEN", it.to_owned())));
         let variables = variables.iter().map(|(name, value)| (*name, &**value));
         let variables = unit_values(&unit, "Environment")
@@ -193,7 +193,6 @@ fn unit_values<'a>(unit: &'a str, key: &'a str) -> impl Iterator<Item = &'a str>
         .filter_map(move |line| line.strip_prefix(key)?.strip_prefix('='))
 }
 
-/// The token keeps the unit's commands out of the management port.
 #[test]
 fn systemd_reload_fails_on_broken_files() {
     let (service, mut broker) = Service::start(Some("8d6bff1b2c0e4a7f93"));
@@ -212,6 +211,57 @@ fn systemd_reload_fails_on_valid_file_that_the_node_rejects() {
     assert!(service.reloads(&broker, "revoked.txt", &entry));
     assert!(!service.reloads(&broker, "revoked.txt", "# The entry has been lost.\n"));
     assert!(service.reloads(&broker, "revoked.txt", &entry));
+}
+
+/// The management port has moved, and may need a token, so the unit's commands can't rely on it.
+#[test]
+fn systemd_reload_fails_on_new_protection_in_file() {
+    for management_token in [None, Some("8d6bff1b2c0e4a7f93")] {
+        let (service, broker) = Service::start(management_token);
+        let original = read_file(service.fixture.directory().join("config.yaml"));
+        for (line, is_enforced) in [
+            ("zeebe.broker.cluster.token: 4a7f938d6bff1b2c0e", false),
+            ("zeebe.broker.cluster.membership.failureTimeout: 20s", true),
+        ] {
+            let text = format!("{original}\n{line}\n");
+            let reloads = service.reloads(&broker, "config.yaml", &text);
+            assert_eq!(reloads, is_enforced, "{line}");
+        }
+    }
+}
+
+#[test]
+fn reload_ignores_result_from_another_process() {
+    let (service, broker) = Service::start(None);
+    fs::write(service.fixture.directory().join("key.pem"), "typo").unwrap();
+    let pid = broker.id().to_string();
+    broker.stop();
+    std::thread::scope(|scope| {
+        let reload = scope.spawn(|| run(phalanx(&[]).args(["config", "reload", "--pid", &pid])));
+        let name = SocketAddr::from_abstract_name(format!("phalanx-reload-{pid}")).unwrap();
+        wait_until("the command is listening", TIMEOUT, || {
+            let mut stream = UnixStream::connect_addr(&name).map_err(|it| it.to_string())?;
+            // The command may already have hung up.
+            let _ = stream.write_all(b"null");
+            Ok(())
+        });
+        broker.signal("CONT");
+        let (code, _, errors) = reload.join().unwrap();
+        assert_eq!(code, Some(1), "{errors}");
+        assert!(errors.contains("key.pem"), "{errors}");
+    });
+}
+
+#[test]
+fn reload_applies_but_fails_if_its_socket_is_taken() {
+    let (service, broker) = Service::start(None);
+    let name = format!("phalanx-reload-{}", broker.id());
+    let taken = UnixListener::bind_addr(&SocketAddr::from_abstract_name(name).unwrap()).unwrap();
+    assert!(!service.reloads(&broker, "revoked.txt", "# No entries.\n"));
+    taken.set_nonblocking(true).unwrap();
+    wait_until("the node has been signalled", TIMEOUT, || {
+        taken.accept().map(drop).map_err(|it| it.to_string())
+    });
 }
 
 /// systemd rereads the environment file for each reload command, but the node keeps its variables.
