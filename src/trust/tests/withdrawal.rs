@@ -139,6 +139,7 @@ fn revoked_root_spares_intermediate_of_its_namesake() {
     let pki = Hierarchy::new();
     let (root, key) = (CertBuilder::ca("old", "old"), TestKey::new());
     let issuer = root.clone().with(with_id(2)).self_signed(&key);
+    let reissued = root.clone().with(with_id(3)).self_signed(&key);
     let namesake = root.with(with_id(1)).self_signed(&pki.old.root_key);
     let namesake_without_id = &pki.old.root;
     let mut int = CertBuilder::ca("int", "old");
@@ -146,10 +147,14 @@ fn revoked_root_spares_intermediate_of_its_namesake() {
     let int = int.with(extension(&[0x55, 0x1d, 35], NonCritical, &issuer_id));
     let int = int.sign(&pki.int_key, &key);
     for (roots, is_admitted) in [
-        (&[&namesake][..], true),
+        (&[&namesake, &issuer][..], true),
         (&[namesake_without_id, &issuer], true),
         (&[namesake_without_id], false),
         (&[&issuer, &namesake], false),
+        // A root can be reissued with the same key and another identifier.
+        (&[&reissued], false),
+        (&[&reissued, &issuer], false),
+        (&[&issuer, &reissued], false),
     ] {
         let listed = chain_file(roots) + &chain_file(&[&int]);
         let admitted = pki.admit(&listed, &roots[..1], &[&pki.leaf, &pki.sub]);

@@ -153,8 +153,8 @@ fn may_have_signed(
     })
 }
 
-/// Decides by the signature or, if that can't be verified, by the key identifiers. Returns `None` if
-/// those are missing too.
+/// Decides by the signature or, if that can't be verified, by matching key identifiers. Differing
+/// ones prove nothing, since a CA can be reissued with the same key and another identifier.
 fn is_issuer(ca: &ParsedCertificate, child: &ParsedCertificate) -> Option<bool> {
     match verify_issued(child, ca) {
         Ok(()) => Some(true),
@@ -162,7 +162,7 @@ fn is_issuer(ca: &ParsedCertificate, child: &ParsedCertificate) -> Option<bool> 
         Err(_) if child.is_self_issued() => Some(false),
         Err(_) => {
             let wanted = child.extensions().authority_key_id.as_ref()?;
-            Some(wanted == ca.extensions().subject_key_id.as_ref()?)
+            (wanted == ca.extensions().subject_key_id.as_ref()?).then_some(true)
         }
     }
 }
