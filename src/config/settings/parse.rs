@@ -192,8 +192,16 @@ fn opens_wrapped_list(kind: ValueKind, element: &str) -> bool {
         ValueKind::IdentityRule(_) => &['{'],
         _ => &[],
     };
+    // As a regular expression, `[node0 node1]` would admit anyone named `n`.
+    let class = element
+        .strip_prefix('[')
+        .and_then(|it| it.strip_suffix(']'));
+    let is_word_list = class.is_some_and(|it| it.contains(' ') && !it.contains(']'));
     let rest = element.trim_start_matches(own_brackets);
-    rest.starts_with(BRACKETS) || rest.starts_with(['"', '\'']) || rest.starts_with("@(")
+    is_word_list
+        || rest.starts_with(BRACKETS)
+        || rest.starts_with(['"', '\''])
+        || rest.starts_with("@(")
 }
 
 /// Prepares `value` for an error message by masking secrets and truncating long values.

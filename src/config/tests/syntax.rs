@@ -165,6 +165,16 @@ fn wrapped_list_is_rejected() {
     }
 }
 
+/// As a character class, this would admit names such as `b`.
+#[test]
+fn common_names_in_brackets_are_rejected() {
+    let variable = &table::PEER_COMMON_NAME.key(Role::Broker).variable;
+    let load = |value| load_values(Role::Broker, TLS_OFF, &[(variable, value)]);
+    load("[broker0 broker1]").unwrap_err();
+    load("[0-9]").unwrap();
+    load("[ab] node [cd]").unwrap();
+}
+
 #[test]
 fn list_elements_may_need_brackets() {
     for (row, value) in [
