@@ -244,7 +244,7 @@ impl NodeCertArgs {
             };
             settings.push((row.key(role), json!(path_setting(&installed)?)));
         }
-        let rule = self.subject.identity_rule()?;
+        let rule = self.subject.identity_rule(self.settings)?;
         settings.push((table::PEER_COMMON_NAME.key(role), json!([rule])));
         Ok(settings)
     }
@@ -271,11 +271,13 @@ impl SubjectArgs {
     }
 
     /// Returns the common name rule that binds each certificate to its member id.
-    fn identity_rule(&self) -> Result<String, CommandError> {
+    fn identity_rule(&self, format: SettingsFormat) -> Result<String, CommandError> {
         let escape = |letter: char| match letter {
             // A variable would be split into several rules at these.
             ',' | ';' => format!(r"\x{:02x}", u32::from(letter)),
-            _ if r"\.+*?()|[]{}^$".contains(letter) => format!(r"\{letter}"),
+            '\\' | '[' | ']' | '^' | '$' => format!(r"\{letter}"),
+            // Unlike a backslash, a character class survives in an environment file.
+            _ if ".+*?()|{}".contains(letter) => format!("[{letter}]"),
             _ => letter.to_string(),
         };
         let parts = self.cn.split("{memberId}");
@@ -285,6 +287,8 @@ impl SubjectArgs {
             "it doesn't contain {memberId}"
         } else if self.cn.starts_with("*.") {
             "it is a wildcard"
+        } else if matches!(format, SettingsFormat::Env) && rule.contains('\\') {
+            "the rule needs a backslash, which systemd would remove from an environment file"
         } else if !is_read_as_written(&rule) {
             "a node would not read its whitespace, control characters or placeholders as written"
         } else {

@@ -177,12 +177,12 @@ fn generated_configs_pass_config_check() {
         (
             "--id 0 --cn {memberId}.example",
             "node0.yaml",
-            &["[\"{memberId}\\\\.example\"]"],
+            &[r#"["{memberId}[.]example"]"#],
         ),
         (
             "--id 1 --cn {env}-{memberId}",
             "node1.yaml",
-            &[r#"["\\{env\\}-{memberId}"]"#],
+            &[r#"["[{]env[}]-{memberId}"]"#],
         ),
     ] {
         let out = format!("{}-{file}", options.len());
@@ -678,6 +678,26 @@ fn certs_node_binds_ids_or_refuses_name() {
         assert_eq!(issue(name, "refused"), Some(2), "{name}");
         assert!(!dir.join("refused").exists());
     }
+}
+
+/// systemd and shells remove backslashes from an environment file, whereas Docker keeps quotes.
+#[test]
+fn certs_node_writes_variables_without_backslashes() {
+    let directory = tempfile::tempdir().unwrap();
+    let dir = directory.path();
+    assert_succeeds(dir, "ca ca");
+    let args = "node --ca ca/ca.pem --id 0 --settings env --cn";
+    assert_succeeds(dir, &format!("{args} (eu){{memberId}}.acme out"));
+    let variables = fs::read_to_string(dir.join("out/node0.env")).unwrap();
+    assert!(
+        variables.contains("=[(]eu[)]{memberId}[.]acme\n"),
+        "{variables}"
+    );
+    assert_fails(
+        dir,
+        &format!("{args} a,{{memberId}} refused"),
+        &["backslash"],
+    );
 }
 
 #[test]
