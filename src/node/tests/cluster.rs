@@ -12,7 +12,7 @@ use crate::runtime::clock::wall_clock;
 use crate::{AdminHandle, Node, NodeBuilder};
 use phalanx_gossip::member::{Generation, MemberRecord, MemberState};
 use phalanx_gossip::swim::Member;
-use phalanx_protocol::{LiveView, SwimConfig};
+use phalanx_protocol::{LiveView, Reachability, SwimConfig};
 use phalanx_test_support::{TestCa, TestCertificate};
 use phalanx_trust::{ClientAuth, Credentials, TlsContext, TlsInputs};
 
@@ -134,11 +134,16 @@ impl ProxiedCluster {
         }
     }
 
-    /// Waits out any probes that were sent while the last node was restarting.
+    /// Waits for every node to report that it is connected, and then waits out any probes that were
+    /// sent while the last node was restarting.
     ///
     /// The pings for those probes are lost, and an ack only arrives over TCP seconds later. The
     /// member is then marked unreachable over UDP until it acks a later probe with a datagram.
     pub(super) async fn settle(&self) {
+        let statuses = || Vec::from_iter(self.nodes.iter().map(Node::reachability));
+        let is_connected = || statuses() == [Reachability::Connected; SIZE];
+        let describe = || format!("{:?}", statuses());
+        wait_until("every node is connected", is_connected, describe).await;
         let probes = |node| {
             AdminHandle::new(node)
                 .stats()
