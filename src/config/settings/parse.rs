@@ -196,7 +196,7 @@ fn opens_wrapped_list(kind: ValueKind, element: &str) -> bool {
     let class = element
         .strip_prefix('[')
         .and_then(|it| it.strip_suffix(']'));
-    let is_word_list = class.is_some_and(|it| it.contains(' ') && !it.contains(']'));
+    let is_word_list = class.is_some_and(|it| it.contains([' ', ',']) && !it.contains(']'));
     let rest = element.trim_start_matches(own_brackets);
     is_word_list
         || rest.starts_with(BRACKETS)

@@ -173,6 +173,11 @@ fn common_names_in_brackets_are_rejected() {
     load("[broker0 broker1]").unwrap_err();
     load("[0-9]").unwrap();
     load("[ab] node [cd]").unwrap();
+    // Unlike a variable, a string in the file isn't split at commas.
+    let key = "zeebe.broker.network.security.peerIdentity.commonName";
+    let file = format!("{TLS_OFF}\n{key}: '[broker0,broker1]'");
+    let error = load_values(Role::Broker, &file, &[]).unwrap_err();
+    assert!(error.contains("bracket"), "{error}");
 }
 
 #[test]
