@@ -104,7 +104,7 @@ pub enum TlsWarning {
     /// A common name pattern contains an unescaped dot, which matches any character.
     #[error(
         "the pattern `{pattern}` in peerIdentity.commonName contains an unescaped dot, which \
-         matches any character. Write \\. for a literal dot"
+         matches any character. Write [.] for a literal dot"
     )]
     UnescapedDot {
         /// The regular expression as configured.

@@ -148,6 +148,7 @@ fn revoked_root_spares_intermediate_of_its_namesake() {
     let int = int.sign(&pki.int_key, &key);
     for (roots, is_admitted) in [
         (&[&namesake, &issuer][..], true),
+        (&[&namesake], false),
         (&[namesake_without_id, &issuer], true),
         (&[namesake_without_id], false),
         (&[&issuer, &namesake], false),

@@ -288,7 +288,8 @@ impl SubjectArgs {
         } else if self.cn.starts_with("*.") {
             "it is a wildcard"
         } else if matches!(format, SettingsFormat::Env) && rule.contains('\\') {
-            "the rule needs a backslash, which systemd would remove from an environment file"
+            "the rule needs a backslash, which systemd keeps with --settings yaml but would remove \
+             from an environment file"
         } else if !is_read_as_written(&rule) {
             "a node would not read its whitespace, control characters or placeholders as written"
         } else {
