@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use openraft::ReadPolicy;
 use tokio::time::sleep;
 
 use crate::{Raft, RaftNodeId};
@@ -13,8 +14,8 @@ pub(crate) async fn run(raft: Raft, id: RaftNodeId) {
     let mut last = None;
     loop {
         // Succeeds only if a majority confirms that this node is still the leader.
-        if let Ok(Some(entry)) = raft.ensure_linearizable().await {
-            step(id, entry.leader_id.term, &mut last);
+        if let Ok(read) = raft.ensure_linearizable(ReadPolicy::ReadIndex).await {
+            step(id, read.committed_leader_id().term, &mut last);
         }
         sleep(STEP_INTERVAL).await;
     }

@@ -30,6 +30,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use openraft::type_config::alias::{EntryOf, LogIdOf, SnapshotOf};
 use openraft::{Config, EmptyNode, SnapshotPolicy};
 use phalanx::options::Transport;
 use phalanx::{Credentials, Node, StopReason};
@@ -44,10 +45,12 @@ use service::KvService;
 use state_machine::StateMachine;
 use store::LogStore;
 
-/// A Phalanx member id, parsed as a number because openraft requires ids to be `Copy`.
+/// A Phalanx member id, parsed as a number.
 type RaftNodeId = u64;
-type RaftLogEntry = openraft::Entry<TypeConfig>;
-type Raft = openraft::Raft<TypeConfig>;
+type RaftLogId = LogIdOf<TypeConfig>;
+type RaftLogEntry = EntryOf<TypeConfig>;
+type RaftSnapshot = SnapshotOf<TypeConfig, Vec<u8>>;
+type Raft = openraft::Raft<TypeConfig, StateMachine>;
 
 openraft::declare_raft_types!(
     TypeConfig:
@@ -55,7 +58,6 @@ openraft::declare_raft_types!(
         R = (),
         NodeId = RaftNodeId,
         Node = EmptyNode,
-        SnapshotData = Vec<u8>,
 );
 
 /// A replicated command that sets a key's value.
@@ -136,7 +138,7 @@ async fn serve(options: &CliOptions<'_>) -> Result<(), BoxError> {
     let data = Path::new(options["--data"]);
     std::fs::create_dir_all(data)?;
     let store = LogStore::open(&data.join("raft.redb"))?;
-    let machine = StateMachine::open(store.clone())?;
+    let machine = StateMachine::new(store.clone());
     let config = Arc::new(config().validate()?);
     let network = PeerClientFactory(node.messenger().clone());
     let raft = Raft::new(id, config, network, store, machine.clone()).await?;
@@ -188,6 +190,8 @@ fn config() -> Config {
         heartbeat_interval: 200,
         election_timeout_min: 800,
         election_timeout_max: 1_600,
+        // Three equal delays keep the backoff constant.
+        backoff: Some("200ms 200ms 200ms".to_owned()),
         max_payload_entries: ENTRIES_MAX,
         snapshot_policy: SnapshotPolicy::LogsSinceLast(500),
         max_in_snapshot_log_to_keep: 100,

@@ -4,17 +4,14 @@
 //! Phalanx to look up the member's address and verify its identity.
 
 use std::error::Error;
-use std::iter;
-use std::time::Duration;
 
-use openraft::error::{
-    Fatal, Infallible, NetworkError, RPCError, RaftError, RemoteError, ReplicationClosed,
-};
-use openraft::error::{StreamingError, Unreachable};
-use openraft::network::{Backoff, RPCOption, RaftNetwork, RaftNetworkFactory};
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse};
+use openraft::errors::{Fatal, NetworkError, RPCError, RaftError, ReplicationClosed};
+use openraft::errors::{StreamingError, Unreachable};
+use openraft::network::{RPCOption, RaftNetworkFactory, RaftNetworkV2};
+use openraft::raft::{AppendEntriesRequest, AppendResult, SnapshotResponse, StreamAppendResult};
 use openraft::raft::{VoteRequest, VoteResponse};
-use openraft::{EmptyNode, OptionalSend, Snapshot, SnapshotMeta, Vote};
+use openraft::type_config::alias::{SnapshotMetaOf, VoteOf};
+use openraft::{EmptyNode, OptionalSend};
 use phalanx::{
     DeliveryStatus, HandlerError, HandlerGuard, IncomingStream, MemberId, Messenger, Request,
 };
@@ -22,7 +19,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 
-use crate::{Raft, RaftNodeId, TypeConfig};
+use crate::{Raft, RaftNodeId, RaftSnapshot, TypeConfig};
 
 const APPEND: &str = "raft.append";
 const SNAPSHOT: &str = "raft.snapshot";
@@ -41,7 +38,11 @@ pub(crate) struct PeerClient {
 pub(crate) fn serve(messenger: &Messenger, raft: &Raft) -> [HandlerGuard; 3] {
     [
         messenger.handle_with(APPEND, raft.clone(), async |raft, request| {
-            encode(&raft.append_entries(decode(&request)?).await)
+            let reply = raft.append_entries(decode(&request)?).await;
+            // `AppendResult` isn't serializable, so send the equivalent without a conflict hint.
+            let reply: Result<StreamAppendResult<TypeConfig>, _> =
+                reply.map(|appended| appended.map_err(Into::into));
+            encode(&reply)
         }),
         messenger.handle_with(VOTE, raft.clone(), async |raft, request| {
             encode(&raft.vote(decode(&request)?).await)
@@ -63,18 +64,17 @@ fn encode(reply: &impl Serialize) -> Result<Vec<u8>, HandlerError> {
 }
 
 /// Sent as a line of JSON ahead of the snapshot data.
-type SnapshotHeader = (Vote<RaftNodeId>, SnapshotMeta<RaftNodeId, EmptyNode>);
+type SnapshotHeader = (VoteOf<TypeConfig>, SnapshotMetaOf<TypeConfig>);
 
 async fn install(raft: &Raft, stream: IncomingStream) -> Result<(), HandlerError> {
     let mut stream = BufReader::new(stream.accept());
     let mut header = Vec::new();
     stream.read_until(b'\n', &mut header).await?;
     let (vote, meta): SnapshotHeader = serde_json::from_slice(&header)?;
-    let mut bytes = Vec::new();
-    stream.read_to_end(&mut bytes).await?;
-    let snapshot = Box::new(bytes);
+    let mut snapshot = Vec::new();
+    stream.read_to_end(&mut snapshot).await?;
     let installed = raft
-        .install_full_snapshot(vote, Snapshot { meta, snapshot })
+        .install_full_snapshot(vote, RaftSnapshot { meta, snapshot })
         .await;
     stream.write_all(&encode(&installed)?).await?;
     stream.shutdown().await?;
@@ -92,7 +92,7 @@ impl RaftNetworkFactory<TypeConfig> for PeerClientFactory {
     }
 }
 
-type RaftRpcError = RPCError<RaftNodeId, EmptyNode, RaftError<RaftNodeId>>;
+type RaftRpcError = RPCError<TypeConfig>;
 
 impl PeerClient {
     async fn call<T: DeserializeOwned>(
@@ -113,16 +113,16 @@ impl PeerClient {
                 DeliveryStatus::NotSent => RaftRpcError::Unreachable(Unreachable::new(&error)),
                 DeliveryStatus::Unknown => RaftRpcError::Network(network_error(error)),
             })?;
-        let reply: Result<T, RaftError<RaftNodeId>> =
+        let reply: Result<T, RaftError<TypeConfig>> =
             serde_json::from_slice(&reply).map_err(network_error)?;
-        Ok(reply.map_err(|error| RemoteError::new(self.id, error))?)
+        reply.map_err(|error| Unreachable::new(&error).into())
     }
 
     async fn send(
         &self,
         header: &SnapshotHeader,
         snapshot: &[u8],
-    ) -> Result<Vec<u8>, NetworkError> {
+    ) -> Result<Vec<u8>, NetworkError<TypeConfig>> {
         let to = MemberId::new(&self.id.to_string()).map_err(network_error)?;
         let mut header = serde_json::to_vec(header).map_err(network_error)?;
         header.push(b'\n');
@@ -143,48 +143,44 @@ impl PeerClient {
     }
 }
 
-fn network_error<E: Error + 'static>(error: E) -> NetworkError {
+fn network_error<E: Error + 'static>(error: E) -> NetworkError<TypeConfig> {
     NetworkError::new(&error)
 }
 
-impl RaftNetwork<TypeConfig> for PeerClient {
+impl RaftNetworkV2<TypeConfig> for PeerClient {
+    type SnapshotData = Vec<u8>;
+
     async fn append_entries(
         &mut self,
         call: AppendEntriesRequest<TypeConfig>,
         option: RPCOption,
-    ) -> Result<AppendEntriesResponse<RaftNodeId>, RaftRpcError> {
-        self.call(APPEND, &call, &option).await
+    ) -> Result<AppendResult<TypeConfig>, RaftRpcError> {
+        let reply: StreamAppendResult<TypeConfig> = self.call(APPEND, &call, &option).await?;
+        Ok(reply.map_err(Into::into))
     }
 
     async fn vote(
         &mut self,
-        call: VoteRequest<RaftNodeId>,
+        call: VoteRequest<TypeConfig>,
         option: RPCOption,
-    ) -> Result<VoteResponse<RaftNodeId>, RaftRpcError> {
+    ) -> Result<VoteResponse<TypeConfig>, RaftRpcError> {
         self.call(VOTE, &call, &option).await
     }
 
     async fn full_snapshot(
         &mut self,
-        vote: Vote<RaftNodeId>,
-        snapshot: Snapshot<TypeConfig>,
+        vote: VoteOf<TypeConfig>,
+        snapshot: RaftSnapshot,
         cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
         _: RPCOption,
-    ) -> Result<SnapshotResponse<RaftNodeId>, StreamingError<TypeConfig, Fatal<RaftNodeId>>> {
+    ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
         let header = (vote, snapshot.meta);
         let reply = tokio::select! {
             closed = cancel => return Err(closed.into()),
             reply = self.send(&header, &snapshot.snapshot) => reply?,
         };
-        let reply: Result<_, RaftError<RaftNodeId, Infallible>> =
+        let reply: Result<_, Fatal<TypeConfig>> =
             serde_json::from_slice(&reply).map_err(network_error)?;
-        reply.map_err(|error| match error {
-            RaftError::Fatal(error) => RemoteError::new(self.id, error).into(),
-            RaftError::APIError(never) => match never {},
-        })
-    }
-
-    fn backoff(&self) -> Backoff {
-        Backoff::new(iter::repeat(Duration::from_millis(200)))
+        reply.map_err(|error| Unreachable::new(&error).into())
     }
 }

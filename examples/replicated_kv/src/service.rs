@@ -21,6 +21,7 @@
 use std::io;
 use std::time::Duration;
 
+use openraft::ReadPolicy;
 use phalanx::{DeliveryStatus, HandlerGuard, MemberId, Messenger};
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
@@ -155,7 +156,7 @@ impl KvService {
     async fn get(&self, key: &str) -> String {
         // Wait for a majority to confirm that this node is still the leader, and for all committed
         // entries to be applied.
-        match self.raft.ensure_linearizable().await {
+        match self.raft.ensure_linearizable(ReadPolicy::ReadIndex).await {
             Ok(_) => match self.machine.value(key) {
                 Some(value) => format!("value {value}"),
                 None => "none".to_owned(),
@@ -168,7 +169,8 @@ impl KvService {
 #[cfg(test)]
 mod tests {
     use openraft::raft::AppendEntriesRequest;
-    use openraft::{CommittedLeaderId, EntryPayload, LogId, Vote};
+    use openraft::vote::leader_id_adv::CommittedLeaderId;
+    use openraft::{EntryPayload, LogId, Vote};
     use phalanx::MessagingConfig;
 
     use super::*;
@@ -176,7 +178,11 @@ mod tests {
 
     #[test]
     fn largest_log_batch_fits_in_one_message() {
-        let log_id = LogId::new(CommittedLeaderId::new(u64::MAX, RaftNodeId::MAX), u64::MAX);
+        let leader = CommittedLeaderId {
+            term: u64::MAX,
+            node_id: RaftNodeId::MAX,
+        };
+        let log_id = LogId::new(leader, u64::MAX);
         let payload = EntryPayload::Normal(PutCommand {
             key: String::new(),
             value: "\u{1}".repeat(LINE_LEN_MAX as usize),

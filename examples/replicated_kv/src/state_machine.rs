@@ -1,18 +1,20 @@
 //! The key-value data, built by applying committed log entries.
 //!
-//! The data is kept in memory and rebuilt on startup from the latest snapshot and the entries that
-//! follow it.
+//! The data is kept in memory. On startup, openraft rebuilds it by installing the latest snapshot
+//! and replaying the committed entries that follow.
 
 use std::collections::BTreeMap;
+use std::io;
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
-use openraft::storage::RaftStateMachine;
-use openraft::{AnyError, EntryPayload, LogId, OptionalSend, RaftSnapshotBuilder, Snapshot};
-use openraft::{EmptyNode, SnapshotMeta, StorageError, StorageIOError, StoredMembership};
+use futures_util::{Stream, TryStreamExt};
+use openraft::storage::{EntryResponder, RaftStateMachine};
+use openraft::type_config::alias::{SnapshotMetaOf, StoredMembershipOf};
+use openraft::{EntryPayload, OptionalSend, RaftSnapshotBuilder, SnapshotMeta, StoredMembership};
 use serde::{Deserialize, Serialize};
 
 use crate::store::LogStore;
-use crate::{RaftLogEntry, RaftNodeId, TypeConfig};
+use crate::{RaftLogEntry, RaftLogId, RaftSnapshot, TypeConfig};
 
 /// A handle to the key-value data. Clones share the same state.
 #[derive(Clone)]
@@ -24,17 +26,15 @@ pub(crate) struct StateMachine {
 /// The replicated state. A snapshot is this struct serialized as JSON.
 #[derive(Clone, Default, Deserialize, Serialize)]
 struct KvState {
-    applied: Option<LogId<RaftNodeId>>,
-    membership: StoredMembership<RaftNodeId, EmptyNode>,
+    applied: Option<RaftLogId>,
+    membership: StoredMembershipOf<TypeConfig>,
     values: BTreeMap<String, String>,
 }
 
 impl StateMachine {
-    /// Restores the state from the latest snapshot, if there is one.
-    pub(crate) fn open(store: LogStore) -> Result<Self, StorageError<RaftNodeId>> {
-        let state = store.snapshot()?.unwrap_or_default();
-        let state = Arc::new(RwLock::new(state));
-        Ok(Self { store, state })
+    pub(crate) fn new(store: LogStore) -> Self {
+        let state = Arc::default();
+        Self { store, state }
     }
 
     /// Reads a value from local state, which may be stale. For an up-to-date read, first check with
@@ -66,75 +66,56 @@ impl KvState {
         }
     }
 
-    fn into_snapshot(self) -> Result<Snapshot<TypeConfig>, StorageError<RaftNodeId>> {
+    fn into_snapshot(self) -> io::Result<RaftSnapshot> {
         let meta = SnapshotMeta {
             last_log_id: self.applied,
             last_membership: self.membership.clone(),
-            snapshot_id: self
-                .applied
-                .as_ref()
-                .map(LogId::to_string)
-                .unwrap_or_default(),
         };
-        let bytes = serde_json::to_vec(&self)
-            .map_err(|error| StorageIOError::read_state_machine(AnyError::new(&error)))?;
-        let snapshot = Box::new(bytes);
-        Ok(Snapshot { meta, snapshot })
+        let snapshot = serde_json::to_vec(&self)?;
+        Ok(RaftSnapshot { meta, snapshot })
     }
 }
 
 impl RaftStateMachine<TypeConfig> for StateMachine {
+    type SnapshotData = Vec<u8>;
     type SnapshotBuilder = Self;
 
     async fn applied_state(
         &mut self,
-    ) -> Result<
-        (
-            Option<LogId<RaftNodeId>>,
-            StoredMembership<RaftNodeId, EmptyNode>,
-        ),
-        StorageError<RaftNodeId>,
-    > {
+    ) -> io::Result<(Option<RaftLogId>, StoredMembershipOf<TypeConfig>)> {
         let state = self.read();
         Ok((state.applied, state.membership.clone()))
     }
 
-    async fn apply<I>(&mut self, entries: I) -> Result<Vec<()>, StorageError<RaftNodeId>>
+    async fn apply<S>(&mut self, mut entries: S) -> io::Result<()>
     where
-        I: IntoIterator<Item = RaftLogEntry> + OptionalSend,
-        I::IntoIter: OptionalSend,
+        S: Stream<Item = io::Result<EntryResponder<TypeConfig>>> + Unpin + OptionalSend,
     {
-        let mut state = self.write();
-        Ok(entries
-            .into_iter()
-            .map(|entry| state.apply(entry))
-            .collect())
+        while let Some((entry, responder)) = entries.try_next().await? {
+            self.write().apply(entry);
+            if let Some(responder) = responder {
+                responder.send(());
+            }
+        }
+        Ok(())
     }
 
     async fn get_snapshot_builder(&mut self) -> Self {
         self.clone()
     }
 
-    async fn begin_receiving_snapshot(&mut self) -> Result<Box<Vec<u8>>, StorageError<RaftNodeId>> {
-        Ok(Box::default())
-    }
-
     async fn install_snapshot(
         &mut self,
-        meta: &SnapshotMeta<RaftNodeId, EmptyNode>,
-        snapshot: Box<Vec<u8>>,
-    ) -> Result<(), StorageError<RaftNodeId>> {
-        let state: KvState = serde_json::from_slice(&snapshot).map_err(|error| {
-            StorageIOError::read_snapshot(Some(meta.signature()), AnyError::new(&error))
-        })?;
+        _: &SnapshotMetaOf<TypeConfig>,
+        snapshot: Vec<u8>,
+    ) -> io::Result<()> {
+        let state: KvState = serde_json::from_slice(&snapshot)?;
         self.store.save_snapshot(&state)?;
         *self.write() = state;
         Ok(())
     }
 
-    async fn get_current_snapshot(
-        &mut self,
-    ) -> Result<Option<Snapshot<TypeConfig>>, StorageError<RaftNodeId>> {
+    async fn get_current_snapshot(&mut self) -> io::Result<Option<RaftSnapshot>> {
         self.store
             .snapshot()?
             .map(KvState::into_snapshot)
@@ -143,7 +124,9 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
 }
 
 impl RaftSnapshotBuilder<TypeConfig> for StateMachine {
-    async fn build_snapshot(&mut self) -> Result<Snapshot<TypeConfig>, StorageError<RaftNodeId>> {
+    type SnapshotData = Vec<u8>;
+
+    async fn build_snapshot(&mut self) -> io::Result<RaftSnapshot> {
         let state = self.read().clone();
         self.store.save_snapshot(&state)?;
         state.into_snapshot()

@@ -5,19 +5,20 @@
 
 use std::error::Error;
 use std::fmt::Debug;
-use std::ops::{Bound, RangeBounds};
+use std::io;
+use std::ops::RangeBounds;
 use std::path::Path;
 use std::sync::Arc;
 
-use openraft::storage::{LogFlushed, RaftLogStorage};
-use openraft::{AnyError, ErrorSubject, ErrorVerb, LogId, LogState, OptionalSend, RaftLogReader};
-use openraft::{StorageError, StorageIOError, Vote};
+use openraft::storage::{IOFlushed, RaftLogStorage};
+use openraft::type_config::alias::VoteOf;
+use openraft::{LogIdOptionExt, LogState, OptionalSend, RaftLogReader};
 use redb::{Database, ReadableDatabase, ReadableTable, Table, TableDefinition};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::task::block_in_place;
 
-use crate::{RaftLogEntry, RaftNodeId, TypeConfig};
+use crate::{RaftLogEntry, RaftLogId, TypeConfig};
 
 /// Log entries, keyed by index.
 const LOG: TableDefinition<u64, &[u8]> = TableDefinition::new("log");
@@ -46,17 +47,12 @@ impl LogStore {
         Ok(Self(Arc::new(database)))
     }
 
-    pub(crate) fn snapshot<T: DeserializeOwned>(
-        &self,
-    ) -> Result<Option<T>, StorageError<RaftNodeId>> {
-        run_blocking(ErrorVerb::Read, || self.read_meta(SNAPSHOT))
+    pub(crate) fn snapshot<T: DeserializeOwned>(&self) -> io::Result<Option<T>> {
+        run_blocking(|| self.read_meta(SNAPSHOT))
     }
 
-    pub(crate) fn save_snapshot(
-        &self,
-        snapshot: &impl Serialize,
-    ) -> Result<(), StorageError<RaftNodeId>> {
-        run_blocking(ErrorVerb::Write, || self.write_meta(SNAPSHOT, snapshot))
+    pub(crate) fn save_snapshot(&self, snapshot: &impl Serialize) -> io::Result<()> {
+        run_blocking(|| self.write_meta(SNAPSHOT, snapshot))
     }
 
     fn read_meta<T: DeserializeOwned>(&self, key: &str) -> StoreResult<Option<T>> {
@@ -91,37 +87,36 @@ impl LogStore {
 }
 
 /// Runs blocking disk I/O, letting tokio move this thread's other tasks elsewhere in the meantime.
-fn run_blocking<T>(
-    verb: ErrorVerb,
-    operation: impl FnOnce() -> StoreResult<T>,
-) -> Result<T, StorageError<RaftNodeId>> {
-    block_in_place(operation).map_err(|error| {
-        StorageIOError::new(ErrorSubject::Store, verb, AnyError::error(error)).into()
-    })
+fn run_blocking<T>(operation: impl FnOnce() -> StoreResult<T>) -> io::Result<T> {
+    block_in_place(operation).map_err(io::Error::other)
 }
 
 impl RaftLogReader<TypeConfig> for LogStore {
     async fn try_get_log_entries<R: RangeBounds<u64> + Clone + Debug + OptionalSend>(
         &mut self,
         range: R,
-    ) -> Result<Vec<RaftLogEntry>, StorageError<RaftNodeId>> {
-        run_blocking(ErrorVerb::Read, || {
+    ) -> io::Result<Vec<RaftLogEntry>> {
+        run_blocking(|| {
             let log = self.0.begin_read()?.open_table(LOG)?;
             let mut entries = Vec::new();
-            for row in log.range(range)? {
+            for row in log.range((range.start_bound(), range.end_bound()))? {
                 entries.push(serde_json::from_slice(row?.1.value())?);
             }
             Ok(entries)
         })
+    }
+
+    async fn read_vote(&mut self) -> io::Result<Option<VoteOf<TypeConfig>>> {
+        run_blocking(|| self.read_meta(VOTE))
     }
 }
 
 impl RaftLogStorage<TypeConfig> for LogStore {
     type LogReader = Self;
 
-    async fn get_log_state(&mut self) -> Result<LogState<TypeConfig>, StorageError<RaftNodeId>> {
-        run_blocking(ErrorVerb::Read, || {
-            let purged: Option<LogId<RaftNodeId>> = self.read_meta(PURGED)?;
+    async fn get_log_state(&mut self) -> io::Result<LogState<TypeConfig>> {
+        run_blocking(|| {
+            let purged: Option<RaftLogId> = self.read_meta(PURGED)?;
             let log = self.0.begin_read()?.open_table(LOG)?;
             let last = match log.last()? {
                 Some((_, bytes)) => {
@@ -140,42 +135,28 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         self.clone()
     }
 
-    async fn save_vote(&mut self, vote: &Vote<RaftNodeId>) -> Result<(), StorageError<RaftNodeId>> {
-        run_blocking(ErrorVerb::Write, || self.write_meta(VOTE, vote))
+    async fn save_vote(&mut self, vote: &VoteOf<TypeConfig>) -> io::Result<()> {
+        run_blocking(|| self.write_meta(VOTE, vote))
     }
 
-    async fn read_vote(&mut self) -> Result<Option<Vote<RaftNodeId>>, StorageError<RaftNodeId>> {
-        run_blocking(ErrorVerb::Read, || self.read_meta(VOTE))
+    // openraft makes this method optional, but the state machine lives in memory. Without this id,
+    // a restarted node would fall back to its last snapshot instead of replaying the entries that
+    // it had already applied.
+    async fn save_committed(&mut self, up_to: Option<RaftLogId>) -> io::Result<()> {
+        run_blocking(|| self.write_meta(COMMITTED, &up_to))
     }
 
-    // openraft makes this method optional, but linearizable reads depend on it. A restarted leader
-    // resumes leading immediately, so if it had forgotten the last committed entry, it could serve
-    // reads that miss writes its clients have already seen. Raft saves this id before applying an
-    // entry, and applies the entry before responding.
-    async fn save_committed(
-        &mut self,
-        up_to: Option<LogId<RaftNodeId>>,
-    ) -> Result<(), StorageError<RaftNodeId>> {
-        run_blocking(ErrorVerb::Write, || self.write_meta(COMMITTED, &up_to))
-    }
-
-    async fn read_committed(
-        &mut self,
-    ) -> Result<Option<LogId<RaftNodeId>>, StorageError<RaftNodeId>> {
-        let committed = run_blocking(ErrorVerb::Read, || self.read_meta(COMMITTED))?;
+    async fn read_committed(&mut self) -> io::Result<Option<RaftLogId>> {
+        let committed = run_blocking(|| self.read_meta(COMMITTED))?;
         Ok(committed.flatten())
     }
 
-    async fn append<I>(
-        &mut self,
-        entries: I,
-        flushed: LogFlushed<TypeConfig>,
-    ) -> Result<(), StorageError<RaftNodeId>>
+    async fn append<I>(&mut self, entries: I, flushed: IOFlushed<TypeConfig>) -> io::Result<()>
     where
         I: IntoIterator<Item = RaftLogEntry> + OptionalSend,
         I::IntoIter: OptionalSend,
     {
-        run_blocking(ErrorVerb::Write, || {
+        run_blocking(|| {
             self.change_log(|log| {
                 for entry in entries {
                     let bytes = serde_json::to_vec(&entry)?;
@@ -184,23 +165,22 @@ impl RaftLogStorage<TypeConfig> for LogStore {
                 Ok(())
             })
         })?;
-        flushed.log_io_completed(Ok(()));
+        flushed.io_completed(Ok(()));
         Ok(())
     }
 
-    async fn truncate(&mut self, from: LogId<RaftNodeId>) -> Result<(), StorageError<RaftNodeId>> {
-        run_blocking(ErrorVerb::Delete, || {
-            self.change_log(|log| Ok(log.retain_in(from.index.., |_, _| false)?))
+    async fn truncate_after(&mut self, last: Option<RaftLogId>) -> io::Result<()> {
+        run_blocking(|| {
+            self.change_log(|log| Ok(log.retain_in(last.next_index().., |_, _| false)?))
         })
     }
 
-    async fn purge(&mut self, up_to: LogId<RaftNodeId>) -> Result<(), StorageError<RaftNodeId>> {
-        run_blocking(ErrorVerb::Delete, || {
+    async fn purge(&mut self, up_to: RaftLogId) -> io::Result<()> {
+        run_blocking(|| {
             // Save the purge point before deleting. After a crash, leftover entries up to that
             // point are harmless, but entries after it must not be missing.
             self.write_meta(PURGED, &up_to)?;
-            let range = (Bound::Unbounded, Bound::Included(up_to.index));
-            self.change_log(|log| Ok(log.retain_in::<u64, _>(range, |_, _| false)?))
+            self.change_log(|log| Ok(log.retain_in(..=up_to.index, |_, _| false)?))
         })
     }
 }

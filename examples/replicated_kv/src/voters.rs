@@ -7,6 +7,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use openraft::rt::WatchReceiver;
 use openraft::{ChangeMembers, EmptyNode};
 use phalanx::{MemberId, MemberState, Node};
 use tokio::time::{sleep, timeout};
@@ -39,17 +40,8 @@ pub(crate) async fn reconcile_loop(node: Node, raft: Raft, id: RaftNodeId) {
         if server.current_leader != Some(id) {
             continue;
         }
-        let membership = server.membership_config.membership();
-        let is_joint = membership.get_joint_config().len() > 1;
         let voters = server.membership_config.voter_ids().collect();
-        let change = async {
-            if is_joint {
-                finish_change(&raft).await
-            } else {
-                reconcile(&node, &raft, voters).await
-            }
-        };
-        match timeout(CHANGE_TIMEOUT, change).await {
+        match timeout(CHANGE_TIMEOUT, reconcile(&node, &raft, voters)).await {
             Ok(Ok(())) => {}
             Ok(Err(error)) => eprintln!("the voters stay as they are for now: {error}"),
             Err(_) => eprintln!("the voters stay as they are for now: no response in time"),
@@ -57,18 +49,10 @@ pub(crate) async fn reconcile_loop(node: Node, raft: Raft, id: RaftNodeId) {
     }
 }
 
-/// Completes a membership change that was interrupted between its two steps, for example by an
-/// election.
-///
-/// The new voters already appear to be in place, but Raft also requires a majority of the old
-/// voters until the change completes.
-async fn finish_change(raft: &Raft) -> Result<(), BoxError> {
-    let nobody = ChangeMembers::AddVoterIds(BTreeSet::new());
-    raft.change_membership(nobody, false).await?;
-    Ok(())
-}
-
 /// Promotes live members to voters, and removes voters that have left the cluster.
+///
+/// Changing one voter at a time lets openraft skip joint consensus, so an election can't leave a
+/// change half done.
 async fn reconcile(node: &Node, raft: &Raft, voters: BTreeSet<RaftNodeId>) -> Result<(), BoxError> {
     let live = node.live();
     let live = live.iter().map(|member| member.id().as_str().parse());
@@ -93,6 +77,6 @@ async fn reconcile(node: &Node, raft: &Raft, voters: BTreeSet<RaftNodeId>) -> Re
 
 pub(crate) fn voters(raft: &Raft) -> BTreeSet<RaftNodeId> {
     let receiver = raft.metrics();
-    let metrics = receiver.borrow();
+    let metrics = receiver.borrow_watched();
     metrics.membership_config.voter_ids().collect()
 }

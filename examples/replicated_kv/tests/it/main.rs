@@ -57,8 +57,8 @@ async fn kill_leaders(transport: &'static str) {
         let leader = cluster.wait_for_leader("0,1,2").await;
         cluster.kill(leader).await;
         println!("{:?}: leader {leader} is killed", start.elapsed());
-        // In odd rounds the node restarts immediately, so openraft lets it resume leading unless
-        // another node has already taken over.
+        // In odd rounds the node restarts immediately, so it campaigns to regain leadership before
+        // another node has taken over.
         if round % 2 == 0 {
             wait_for_responses("answers without it").await;
         }
