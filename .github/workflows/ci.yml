@@ -27,7 +27,7 @@ jobs:
         # `.ci/run --list` describes the steps. The empty string selects the default run.
         include:
           # Pinned, because the default run denies warnings and every Clippy release adds some.
-          - { steps: "", rust: "1.95" }
+          - { steps: "", rust: "1.100" }
           - { steps: extended, rust: stable }
           - { steps: install bench cross msrv, rust: stable }
     steps:

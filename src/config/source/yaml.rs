@@ -76,13 +76,13 @@ pub fn document(text: &str) -> String {
     let mut has_content = false;
     for event in Parser::new_from_str(text).take(EVENTS_MAX) {
         match event {
-            Ok((Event::DocumentStart(..), span)) if has_content => {
+            Ok((Event::DocumentStart { .. }, span)) if has_content => {
                 end.get_or_insert(span.start);
             }
-            Ok((Event::DocumentStart(..), span)) => start = Some(span.start),
-            Ok((Event::Scalar(text, style, ..), _)) if is_null(&text, style) => {}
+            Ok((Event::DocumentStart { .. }, span)) => start = Some(span.start),
+            Ok((Event::Scalar { value, style, .. }, _)) if is_null(&value, style) => {}
             // A mapping only has content once it has a key.
-            Ok((Event::Scalar(..) | Event::SequenceStart(..), _)) | Err(_) => {
+            Ok((Event::Scalar { .. } | Event::SequenceStart { .. }, _)) | Err(_) => {
                 has_content = true;
                 end = None;
             }
@@ -118,8 +118,10 @@ impl<'t> YamlTreeBuilder<'t> {
         loop {
             let (event, span) = self.next()?;
             match event {
-                Event::StreamStart | Event::DocumentStart(..) | Event::DocumentEnd => {}
-                Event::StreamEnd => break,
+                Event::StreamStart { .. }
+                | Event::DocumentStart { .. }
+                | Event::DocumentEnd { .. } => {}
+                Event::StreamEnd { .. } => break,
                 _ if root.is_some() => {
                     return Err(syntax(&span, "unexpected second document; merge the two"));
                 }
@@ -142,13 +144,18 @@ impl<'t> YamlTreeBuilder<'t> {
     ) -> Result<YamlNode, YamlSyntaxError> {
         check_depth(depth, span)?;
         let (anchor, content) = match event {
-            Event::Scalar(text, style, anchor, _) => {
-                self.charge(text.len(), span)?;
-                (anchor, scalar(&text, style, span)?)
+            Event::Scalar {
+                value,
+                style,
+                anchor_id,
+                ..
+            } => {
+                self.charge(value.len(), span)?;
+                (anchor_id, scalar(&value, style, span)?)
             }
-            Event::SequenceStart(_, anchor, _) => (anchor, self.sequence(depth)?),
-            Event::MappingStart(_, anchor, _) => (anchor, self.mapping(depth)?),
-            Event::Alias(anchor) => return self.alias(anchor, span, depth),
+            Event::SequenceStart { anchor_id, .. } => (anchor_id, self.sequence(depth)?),
+            Event::MappingStart { anchor_id, .. } => (anchor_id, self.mapping(depth)?),
+            Event::Alias { anchor_id, .. } => return self.alias(anchor_id, span, depth),
             _ => return Err(syntax(span, "expected a value")),
         };
         self.charge(NODE_SIZE, span)?;
@@ -168,7 +175,7 @@ impl<'t> YamlTreeBuilder<'t> {
         let mut items = Vec::new();
         loop {
             match self.next()? {
-                (Event::SequenceEnd, _) => return Ok(YamlContent::Sequence(items)),
+                (Event::SequenceEnd { .. }, _) => return Ok(YamlContent::Sequence(items)),
                 (event, span) => items.push(self.node(event, &span, depth + 1)?),
             }
         }
@@ -181,12 +188,12 @@ impl<'t> YamlTreeBuilder<'t> {
         let mut lines = BTreeMap::new();
         loop {
             let name = match self.next()? {
-                (Event::MappingEnd, _) => break,
-                (Event::Scalar(text, ..), span) => {
-                    self.charge(text.len(), &span)?;
+                (Event::MappingEnd { .. }, _) => break,
+                (Event::Scalar { value, .. }, span) => {
+                    self.charge(value.len(), &span)?;
                     YamlKey {
                         at: position(&span),
-                        text: text.into_owned(),
+                        text: value.into_owned(),
                     }
                 }
                 (_, span) => return Err(syntax(&span, "keys must be strings")),
@@ -240,11 +247,11 @@ impl<'t> YamlTreeBuilder<'t> {
         }
     }
 
-    /// Returns the next event, skipping comments.
+    /// Returns the next event, skipping comments, which appear if another crate enables them.
     fn next(&mut self) -> Result<(Event<'t>, Span), YamlSyntaxError> {
         loop {
             match self.events.next_event() {
-                None => return Ok((Event::StreamEnd, Span::default())),
+                None => return Ok((Event::stream_end(), Span::default())),
                 Some(Err(error)) => return Err(error.into()),
                 Some(Ok((event, span))) if is_structure(&event) => return Ok((event, span)),
                 Some(Ok(_)) => {}
@@ -318,7 +325,7 @@ fn merge(merged: &mut Vec<(YamlKey, YamlNode)>, value: YamlNode) -> Result<(), Y
 fn scalar(text: &str, style: ScalarStyle, span: &Span) -> Result<YamlContent, YamlSyntaxError> {
     // After a special space, a comment silently becomes part of an unquoted value.
     let has_comment = |(at, _)| text[..at].ends_with(is_special_space);
-    if style == ScalarStyle::Plain && text.match_indices('#').any(has_comment) {
+    if style.is_plain() && text.match_indices('#').any(has_comment) {
         Err(syntax(span, SPECIAL_SPACE))
     } else if is_null(text, style) {
         Ok(YamlContent::Null)
@@ -328,19 +335,19 @@ fn scalar(text: &str, style: ScalarStyle, span: &Span) -> Result<YamlContent, Ya
 }
 
 fn is_null(text: &str, style: ScalarStyle) -> bool {
-    style == ScalarStyle::Plain && matches!(text, "~" | "null" | "Null" | "NULL")
+    style.is_plain() && matches!(text, "~" | "null" | "Null" | "NULL")
 }
 
 fn is_structure(event: &Event<'_>) -> bool {
     event.is_node()
         || matches!(
             event,
-            Event::StreamStart
-                | Event::StreamEnd
-                | Event::DocumentStart(..)
-                | Event::DocumentEnd
-                | Event::SequenceEnd
-                | Event::MappingEnd
+            Event::StreamStart { .. }
+                | Event::StreamEnd { .. }
+                | Event::DocumentStart { .. }
+                | Event::DocumentEnd { .. }
+                | Event::SequenceEnd { .. }
+                | Event::MappingEnd { .. }
         )
 }
 

@@ -2,7 +2,7 @@
 
 use serde_json::{Value as Json, json};
 
-use super::{LoadedScenario, SimRunner, run};
+use super::{LoadedScenario, SimRunner, parse_timeline, run};
 
 fn parse(text: &str) -> Result<LoadedScenario, String> {
     LoadedScenario::parse(text, "a.yaml".as_ref()).map_err(|error| error.to_string())
@@ -43,6 +43,11 @@ fn ordinary_spellings_equal_clean_ones() {
         (link("both_ways: Yes"), link("both_ways: true")),
         (format!("---\n# generated\n---\n{}---\n", top("")), top("")),
         (link("latency: PT0.5S"), link("latency: 500ms")),
+        ("nodes: {count: '3'}".to_owned(), top("")),
+        (
+            timeline(3, "at: 1s, every: 1s, times: 1_000, crash: n1", 1),
+            timeline(3, "at: 1s, every: 1s, times: 1000, crash: n1", 1),
+        ),
         (nodes("tls: on"), nodes("tls: true")),
         (nodes("tls: 'false'"), nodes("tls: false")),
         (group("tls: no"), group("tls: false")),
@@ -54,6 +59,20 @@ fn ordinary_spellings_equal_clean_ones() {
     ] {
         let contents = |text| -> Json { json!(parse(text).expect(text).scenario) };
         assert_eq!(contents(&written), contents(&clean), "{written}");
+    }
+}
+
+#[test]
+fn settings_that_look_like_numbers_stay_text() {
+    for name in ["1.10", "007", "1_000", "0X10", "123456789012345678901"] {
+        let config = format!("config: {{zeebe.broker.cluster.clusterName: {name}}}");
+        let restart = format!("- {{at: 1s, restart: {{nodes: n1, {config}}}}}");
+        let text = format!("nodes: {{count: 3}}\ntimeline:\n{restart}");
+        let in_scenario = parse(&text).expect(name).scenario.timeline;
+        for entries in [in_scenario, parse_timeline(&restart).expect(name)] {
+            let expected = json!({"zeebe.broker.cluster.clusterName": name});
+            assert_eq!(json!(entries[0])["restart"]["config"], expected);
+        }
     }
 }
 

@@ -23,7 +23,9 @@ fn from_yaml<T: DeserializeOwned>(text: &str) -> Result<T, YamlError> {
     let options = serde_saphyr::options! {
         strict_booleans: true,
         leading_zero_numbers_as_strings: true,
-        underscored_numbers_as_strings: true,
+        // Templates often quote every value, including numbers.
+        coerce_quoted_scalars: true,
+        reject_tagged_field_names: false,
         // The other budgets already bound aliases, and reusing one anchor often is ordinary.
         budget: serde_saphyr::budget! { max_nodes: YAML_NODES_MAX, enforce_alias_anchor_ratio: false },
     };
@@ -31,7 +33,6 @@ fn from_yaml<T: DeserializeOwned>(text: &str) -> Result<T, YamlError> {
 }
 
 pub(crate) fn parse_scenario(text: &str, file: &Path) -> Result<Scenario, ScenarioError> {
-    let syntax = |error: YamlSyntaxError| invalid(file, (error.at.line as u64, error.message));
     let document = yaml::document(text);
     let scenario: Option<Scenario> = from_yaml(&document).map_err(|error| {
         let (line, message) = explain(&error, &document, shape::SCENARIO);
@@ -39,18 +40,30 @@ pub(crate) fn parse_scenario(text: &str, file: &Path) -> Result<Scenario, Scenar
     })?;
     let empty = || "the scenario is empty; start with `nodes: {count: 3}`".to_owned();
     let mut scenario = scenario.ok_or_else(|| invalid(file, (1, empty())))?;
-    let configs = configs_by_path(&mut scenario);
-    if !configs.is_empty() {
-        // Serde would turn a name like 1.10 into the number 1.1, so settings are taken from the
-        // reader for configuration files.
-        let tree = yaml::parse(text).map_err(syntax)?;
-        for (path, config) in configs {
-            if let Some(written) = path.split('.').try_fold(&tree, child) {
-                config.0.value = as_json(written);
-            }
-        }
-    }
+    read_settings(text, file, configs_by_path(&mut scenario))?;
     Ok(scenario)
+}
+
+/// Fills in each `config` using the reader for configuration files, since Serde would turn a name
+/// like 1.10 into the number 1.1.
+fn read_settings(
+    text: &str,
+    file: &Path,
+    configs: Vec<(String, &mut ConfigOverrides)>,
+) -> Result<(), ScenarioError> {
+    if configs.is_empty() {
+        return Ok(());
+    }
+    let syntax = |error: YamlSyntaxError| invalid(file, (error.at.line as u64, error.message));
+    let tree = yaml::parse(text).map_err(syntax)?;
+    for (path, config) in configs {
+        let written = path.split('.').try_fold(&tree, child).ok_or_else(|| {
+            let message = format!("cannot find {path}; write its keys without YAML tags");
+            invalid(file, (config.0.referenced.line(), message))
+        })?;
+        config.0.value = as_json(written);
+    }
+    Ok(())
 }
 
 /// Returns each `config` with its place in the file, as in `nodes.groups.0.config`.
@@ -64,15 +77,22 @@ fn configs_by_path(scenario: &mut Scenario) -> Vec<(String, &mut ConfigOverrides
             group.config.as_mut()?,
         ))
     });
-    let entries = scenario.timeline.iter_mut().enumerate();
-    let restarts = entries.filter_map(|(index, entry)| match &mut entry.what {
-        FaultSpec::Restart(restart) => Some((
-            format!("timeline.{index}.restart.config"),
-            restart.config.as_mut()?,
-        )),
-        _ => None,
-    });
+    let restarts = restart_configs(&mut scenario.timeline);
+    let restarts = restarts.map(|(path, config)| (format!("timeline.{path}"), config));
     shared.into_iter().chain(groups).chain(restarts).collect()
+}
+
+/// Returns each restart's `config` with its place in the timeline, as in `0.restart.config`.
+fn restart_configs(
+    timeline: &mut [TimelineEntry],
+) -> impl Iterator<Item = (String, &mut ConfigOverrides)> {
+    let entries = timeline.iter_mut().enumerate();
+    entries.filter_map(|(index, entry)| match &mut entry.what {
+        FaultSpec::Restart(restart) => {
+            Some((format!("{index}.restart.config"), restart.config.as_mut()?))
+        }
+        _ => None,
+    })
 }
 
 fn child<'t>(node: &'t YamlNode, name: &str) -> Option<&'t YamlNode> {
@@ -107,12 +127,10 @@ pub(crate) const TIMELINE_NAME: &str = "faults";
 pub(crate) fn parse_timeline(text: &str) -> Result<Vec<TimelineEntry>, ScenarioError> {
     let lines: Vec<_> = text.lines().map(str::trim).collect();
     let text = lines.join("\n");
-    from_yaml(&text)
+    let file = TIMELINE_NAME.as_ref();
+    let mut timeline: Vec<_> = from_yaml(&text)
         .map(Option::unwrap_or_default)
-        .map_err(|error| {
-            invalid(
-                TIMELINE_NAME.as_ref(),
-                explain(&error, &text, shape::TIMELINE),
-            )
-        })
+        .map_err(|error| invalid(file, explain(&error, &text, shape::TIMELINE)))?;
+    read_settings(&text, file, restart_configs(&mut timeline).collect())?;
+    Ok(timeline)
 }

@@ -3,7 +3,8 @@
 use std::iter;
 use std::path::Path;
 
-use serde::{Deserialize, Serialize};
+use serde::de::IgnoredAny;
+use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::{Value as Json, json};
 use serde_saphyr::{Location, Spanned};
 
@@ -23,9 +24,17 @@ use phalanx_gossip::member::{MemberId, Role};
 const PATH_LEN_MAX: usize = 1_024;
 
 /// Settings in configuration file syntax. Settings that the simulator would ignore are rejected.
-#[derive(Clone, Debug, Deserialize, Serialize)]
+#[derive(Clone, Debug, Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct ConfigOverrides(#[cfg_attr(test, schemars(with = "Json"))] pub Spanned<Json>);
+
+/// Only records where the settings are. The `read` module fills them in, keeping each value as text.
+impl<'de> Deserialize<'de> for ConfigOverrides {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let at = Spanned::<IgnoredAny>::deserialize(deserializer)?;
+        Ok(Self(Spanned::new(Json::Null, at.referenced, at.defined)))
+    }
+}
 
 impl ConfigOverrides {
     /// Rejects settings that would have no effect on simulated nodes with the given `roles`. A
