@@ -110,8 +110,9 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         snapshot: Vec<u8>,
     ) -> io::Result<()> {
         let state: KvState = serde_json::from_slice(&snapshot)?;
+        let mut current = self.write();
         self.store.save_snapshot(&state)?;
-        *self.write() = state;
+        *current = state;
         Ok(())
     }
 
@@ -127,8 +128,10 @@ impl RaftSnapshotBuilder<TypeConfig> for StateMachine {
     type SnapshotData = Vec<u8>;
 
     async fn build_snapshot(&mut self) -> io::Result<RaftSnapshot> {
-        let state = self.read().clone();
-        self.store.save_snapshot(&state)?;
-        state.into_snapshot()
+        // This runs in its own task. Holding the lock while saving keeps it from overwriting a newer
+        // snapshot that has just been installed.
+        let state = self.read();
+        self.store.save_snapshot(&*state)?;
+        state.clone().into_snapshot()
     }
 }
