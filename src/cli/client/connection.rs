@@ -52,7 +52,7 @@ pub(super) async fn resolve(base: &Uri) -> Result<Endpoint<'_>, ClientError> {
     let addrs = lookup_host((host, port))
         .await
         .map_err(|error| ClientError {
-            uri: base.clone(),
+            uri: Box::new(base.clone()),
             cause: ClientErrorKind::NoResponse(ErrorReport::new(
                 error.to_string(),
                 "check the host name in --admin",

@@ -62,7 +62,7 @@ impl<'a> SseClient<'a> {
             }
             if self.parser.partial_len() > RESPONSE_LEN_MAX {
                 return Err(ClientError {
-                    uri: self.base.clone(),
+                    uri: Box::new(self.base.clone()),
                     cause: response::too_long(RESPONSE_LEN_MAX),
                 });
             }

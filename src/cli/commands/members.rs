@@ -270,8 +270,8 @@ fn table(topology: &TopologyView, metadata: &BTreeMap<String, String>) -> String
         .iter()
         .any(|member| !metadata_of(member).is_empty());
     let members = topology.members.iter();
-    let mut pairs = topology.members.windows(2);
-    let has_protocols = pairs.any(|pair| pair[0].protocol != pair[1].protocol);
+    let mut pairs = topology.members.array_windows();
+    let has_protocols = pairs.any(|[a, b]| a.protocol != b.protocol);
     let rows = members.clone().map(|member| {
         let link = links.get(&member.id).copied();
         let mut row = vec![

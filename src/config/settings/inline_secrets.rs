@@ -77,6 +77,8 @@ fn is_random(text: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use crate::{ConfigError, DisplayValue, LoadedConfig, load};
     use phalanx_gossip::member::Role;
 
@@ -170,6 +172,6 @@ mod tests {
         let loaded = load_with(&format!("{SECURITY}CERTIFICATECHAIN"), KEY).unwrap();
         let mut entries = loaded.settings.entries();
         let chain = entries.find(|entry| entry.key.ends_with(".certificateChain"));
-        assert!(matches!(chain.unwrap().value, DisplayValue::Masked(_)));
+        assert_matches!(chain.unwrap().value, DisplayValue::Masked(_));
     }
 }

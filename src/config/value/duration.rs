@@ -66,8 +66,8 @@ fn iso_terms(period: &str) -> Option<String> {
 /// Parses a sum of terms such as `1h 30m`, ignoring whitespace.
 fn sum_of_terms(text: &str) -> Option<Duration> {
     let words: Vec<_> = text.split_whitespace().collect();
-    let splits_unit = words.windows(2).any(|pair| {
-        pair[0].ends_with(char::is_alphabetic) && pair[1].starts_with(char::is_alphabetic)
+    let splits_unit = words.array_windows().any(|[word, next]| {
+        word.ends_with(char::is_alphabetic) && next.starts_with(char::is_alphabetic)
     });
     let text = words.concat();
     // The parser would read a number without a unit as seconds, and `1.2.3s` as two terms.

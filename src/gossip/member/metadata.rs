@@ -179,6 +179,8 @@ impl fmt::Debug for Metadata {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     #[test]
@@ -213,7 +215,7 @@ mod tests {
         metadata.update([("b", large())]).unwrap();
         let before = metadata.clone();
         let refused = metadata.update([("b", None), ("a", large()), ("c", large())]);
-        assert!(matches!(refused, Err(MetadataError::Len { .. })));
+        assert_matches!(refused, Err(MetadataError::Len { .. }));
         assert_eq!(metadata, before);
         metadata.update([("a", large()), ("b", None)]).unwrap();
         assert_eq!(metadata.diff(&before), ["a", "b"]);

@@ -14,7 +14,7 @@ use crate::wire::update::RECORD_LEN_MAX;
 pub const DATAGRAM_LEN_MIN: usize = 576;
 
 /// The maximum probe interval and timeout, which keeps their multiples from overflowing.
-const PROBE_DURATION_MAX: Duration = Duration::from_secs(86_400);
+const PROBE_DURATION_MAX: Duration = Duration::from_hours(24);
 
 /// Tuning parameters for failure detection and gossip.
 ///

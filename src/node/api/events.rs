@@ -183,6 +183,7 @@ impl EventReceiver {
 #[cfg(feature = "messaging")]
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
     use std::time::Duration;
 
     use tokio::sync::mpsc;
@@ -253,12 +254,12 @@ mod tests {
         let mut events = node.events();
         let sent = EVENTS_MAX as u64 + 10;
         (0..sent).for_each(|_| shared.publish(Timestamp::ZERO, Event::Ready));
-        assert!(matches!(events.next().await, Some(StreamItem::Snapshot(_))));
+        assert_matches!(events.next().await, Some(StreamItem::Snapshot(_)));
         let Some(StreamItem::Lagged(count)) = events.next().await else {
             panic!("the reader should have lagged");
         };
         assert_eq!(count, sent);
-        assert!(matches!(events.next().await, Some(StreamItem::Snapshot(_))));
+        assert_matches!(events.next().await, Some(StreamItem::Snapshot(_)));
         shared.publish(Timestamp::ZERO, Event::Alone);
         let Some(StreamItem::Event(Event::Alone)) = events.next().await else {
             panic!("the first event after the snapshot should be delivered");
@@ -291,10 +292,7 @@ mod tests {
         events.next().await;
         shared.publish(Timestamp::ZERO, Event::Alone);
         shared.set_stopped(StopReason::Aborted);
-        assert!(matches!(
-            events.next().await,
-            Some(StreamItem::Event(Event::Alone))
-        ));
+        assert_matches!(events.next().await, Some(StreamItem::Event(Event::Alone)));
         assert!(events.next().await.is_none());
         assert_eq!(node.ready().await, Err(NodeStopped(StopReason::Aborted)));
         assert_eq!(node.stopped().await, StopReason::Aborted);

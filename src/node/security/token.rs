@@ -229,6 +229,8 @@ fn weakness(token: &[u8]) -> Option<&'static str> {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     #[test]
@@ -390,6 +392,6 @@ mod tests {
         assert!(!text.contains("seven77"), "secret leaked: {text}");
         let dir = tempfile::tempdir().unwrap();
         let missing = TokenSource::File(dir.path().join("none")).read();
-        assert!(matches!(missing, Err(TokenLoadError::Read { .. })));
+        assert_matches!(missing, Err(TokenLoadError::Read { .. }));
     }
 }

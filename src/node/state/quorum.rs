@@ -15,7 +15,7 @@ use phalanx_gossip::member::MemberId;
 use phalanx_protocol::{Event, Membership, QuorumStatus, QuorumTracker};
 
 /// How often to warn about members with a different voter list.
-const MISMATCH_WARNING_INTERVAL: Duration = Duration::from_secs(300);
+const MISMATCH_WARNING_INTERVAL: Duration = Duration::from_mins(5);
 pub(crate) const MISMATCH_REMEDY: &str = "set the same voters on every node, or run nodes that \
     need none as gateways. If no node lists voters or has a zone, daemons can set the same \
     clusterSize instead";

@@ -9,7 +9,7 @@ use std::time::Duration;
 use phalanx_common::Timestamp;
 
 /// Maximum backoff for an address that refuses us permanently.
-pub(super) const BACKOFF_MAX: Duration = Duration::from_secs(600);
+pub(super) const BACKOFF_MAX: Duration = Duration::from_mins(10);
 /// Maximum backoff for a contact point that disagrees with us about TLS.
 pub(super) const TLS_MISMATCH_BACKOFF_MAX: Duration = Duration::from_secs(5);
 /// Maximum number of addresses to track, which leaves room for a full address book and as many

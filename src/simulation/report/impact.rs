@@ -596,6 +596,7 @@ impl<'a> Replay<'a> {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
     use std::path::Path;
 
     use super::*;
@@ -686,7 +687,7 @@ mod tests {
     fn crash_ends_when_later_entry_starts_node() {
         let [crash] = impacts("{at: 10s, crash: n3}, {at: 15s, start: {nodes: n3}}");
         assert_eq!(crash.cause(), "crash n3 for 5 s");
-        assert!(matches!(crash.recovered_after_ms, Some(1..2_000)));
+        assert_matches!(crash.recovered_after_ms, Some(1..2_000));
     }
 
     #[test]
@@ -694,16 +695,16 @@ mod tests {
         let [partition, crash] = impacts(
             "{at: 5s, partition: [n1..n3, n4..n5], for: 50s}, {at: 30s, crash: n3, for: 5s}",
         );
-        assert!(matches!(crash.known_to_all_after_ms, Some(..1_000)));
-        assert!(matches!(crash.recovered_after_ms, Some(1..2_000)));
-        assert!(matches!(partition.recovered_after_ms, Some(1..15_000)));
+        assert_matches!(crash.known_to_all_after_ms, Some(..1_000));
+        assert_matches!(crash.recovered_after_ms, Some(1..2_000));
+        assert_matches!(partition.recovered_after_ms, Some(1..15_000));
     }
 
     #[test]
     fn recovery_waits_for_fault_that_blocks_it_entirely() {
         let [isolate, _] =
             impacts("{at: 10s, isolate: n3, for: 10s}, {at: 19s, pause: n3, for: 6s}");
-        assert!(matches!(isolate.recovered_after_ms, Some(5_000..)));
+        assert_matches!(isolate.recovered_after_ms, Some(5_000..));
     }
 
     #[test]

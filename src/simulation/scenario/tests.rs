@@ -1,3 +1,4 @@
+use std::assert_matches;
 use std::path::Path;
 use std::time::Duration;
 
@@ -675,7 +676,7 @@ fn shrink_minimizes_failing_scenario() {
     let shrunk = shrink(&case, &failure, &mut |case| Some(run_once(case))).unwrap();
     let scenario = &shrunk.loaded.scenario;
     assert_eq!(scenario.timeline.len(), 1, "{}", scenario.to_yaml());
-    assert!(matches!(scenario.timeline[0].what, FaultSpec::Crash(_)));
+    assert_matches!(scenario.timeline[0].what, FaultSpec::Crash(_));
     assert_eq!(scenario.nodes.count, Some(2));
     assert!(scenario.duration.0 < Duration::from_secs(30));
 

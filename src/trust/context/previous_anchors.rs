@@ -48,7 +48,7 @@ impl TlsContext {
     #[must_use]
     pub fn with_credentials_of(&self, other: &Self) -> Self {
         let files = &self.inner.credentials;
-        let next = Some(files).filter(|_| self.leaf_sha256() != other.leaf_sha256());
+        let next = (self.leaf_sha256() != other.leaf_sha256()).then_some(files);
         Self {
             inner: Arc::new(TlsContextInner {
                 credentials: other.inner.credentials.with_next(next),

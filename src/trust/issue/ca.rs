@@ -268,5 +268,5 @@ fn serial() -> SerialNumber {
 }
 
 /// How far certificates are backdated, in case other nodes' clocks are behind.
-const CLOCK_SKEW: Duration = Duration::from_secs(3_600);
+const CLOCK_SKEW: Duration = Duration::from_hours(1);
 const CERTIFICATE: &str = "CERTIFICATE";

@@ -82,7 +82,7 @@ impl LoadedPem {
                 };
                 Err(CertLoadError {
                     cert_source,
-                    file: Some(file).filter(|_| is_shown),
+                    file: is_shown.then_some(file),
                     kind,
                 })
             }

@@ -1,6 +1,7 @@
 //! Runs handshakes between bare rustls connections, to show that bad certificates are refused even
 //! if nobody checks the verdict.
 
+use std::assert_matches;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -63,7 +64,7 @@ fn assert_handshake_fails(
         }
         let refusal = verdict.refusal().unwrap();
         assert_eq!((refusal.error.reason(), refusal.alert()), (reason, alert));
-        assert!(matches!(our_error, Some(Error::InvalidCertificate(_))));
+        assert_matches!(our_error, Some(Error::InvalidCertificate(_)));
         assert!(ours.is_handshaking());
         assert_eq!(their_error, Some(Error::AlertReceived(alert)));
     }

@@ -1,6 +1,8 @@
 //! Tests path building in the situations found in corporate and cloud PKIs, such as CA rollovers,
 //! critical extensions and missing CAs.
 
+use std::assert_matches;
+
 use super::*;
 use crate::x509::der::tlv;
 
@@ -23,9 +25,7 @@ fn missing_ca_is_reported_despite_equal_subjects() {
     );
     for chain in [&[&two][..], &[&two, &one], &[&two, &two]] {
         let error = assert_refused(&context, chain, "unknown-issuer");
-        assert!(
-            matches!(&error, VerifyError::UnknownIssuer { issuer: named, .. } if *named == issuer)
-        );
+        assert_matches!(&error, VerifyError::UnknownIssuer { issuer: named, .. } if *named == issuer);
     }
     // A CA with the same name but a different key is still reported as a bad signature.
     let other = CertBuilder::v1("same", "same").self_signed(&TestKey::new());

@@ -1,5 +1,7 @@
 //! Tests signed identities with every supported key type.
 
+use std::assert_matches;
+
 use rcgen::{CertificateParams, KeyPair, SignatureAlgorithm};
 
 use super::*;
@@ -89,10 +91,7 @@ fn identity_signature_fails_with_other_scheme_or_certificate() {
         other.verify_identity(b"fields", one.chain(), &signed, &PeerClaims::default(), NOW);
     // The identity signature is valid, but the certificate merely has the same name as the trusted
     // one.
-    assert!(
-        matches!(verdict, Err(VerifyError::BadSignature { .. })),
-        "{verdict:?}"
-    );
+    assert_matches!(verdict, Err(VerifyError::BadSignature { .. }));
 }
 
 /// Signed identities are verified in the server role even if the peer was the dialer.

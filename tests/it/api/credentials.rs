@@ -1,5 +1,6 @@
 //! Tests that the operator's rules stay in force when an application supplies the credentials.
 
+use std::assert_matches;
 use std::error::Error;
 use std::fs;
 use std::time::Duration;
@@ -68,7 +69,7 @@ fn loaded_rules_outlast_supplied_and_rotated_credentials() {
             assert_rules_apply().await?;
 
             let invalid = node.set_credentials(Credentials::pem("", "")).await;
-            assert!(matches!(invalid, Err(ReloadError::Load(_))), "{invalid:?}");
+            assert_matches!(invalid, Err(ReloadError::Load(_)));
             node.reload_tls_without_overlap().await?;
             node.reload_tls_with(|tls| tls.peer_identity.dns.push("backup".into()))
                 .await?;
@@ -110,7 +111,7 @@ async fn reloads_survive_a_panicking_edit() -> TestResult {
         .start()
         .await?;
     let invalid = node.set_credentials(Credentials::pem("", "")).await;
-    assert!(matches!(invalid, Err(ReloadError::Load(_))), "{invalid:?}");
+    assert_matches!(invalid, Err(ReloadError::Load(_)));
     assert!(has_failed_reload(&node));
     let handle = node.clone();
     let caller = tokio::spawn(async move {
@@ -161,7 +162,7 @@ fn tls_settings_without_credentials_prevent_start() {
         let disabled = [("ENABLED", "false"), ("PEERIDENTITY_DNS", "node")];
         let node = load(&network, &disabled)?.start().await?;
         let late = node.set_credentials(Credentials::files("a", "b")).await;
-        assert!(matches!(late, Err(ReloadError::TlsDisabled)), "{late:?}");
+        assert_matches!(late, Err(ReloadError::TlsDisabled));
         Ok(())
     });
 }

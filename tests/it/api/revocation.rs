@@ -1,5 +1,6 @@
 //! Tests that a member stays locked out once a running node stops trusting it.
 
+use std::assert_matches;
 use std::error::Error;
 use std::fs;
 use std::net::IpAddr;
@@ -108,7 +109,7 @@ fn revocation_applies_beside_half_renewed_key() {
             fs::write(pair.path("revoked"), key_hash(&pair.certificate.leaf))?;
             if is_requested {
                 let result = pair.node.reload_tls().await;
-                assert!(matches!(result, Err(ReloadError::Load(_))), "{result:?}");
+                assert_matches!(result, Err(ReloadError::Load(_)));
             } else {
                 sleep(FILE_POLLS).await;
             }
@@ -135,10 +136,7 @@ fn certificates_reload_beside_missing_revocation_file() {
         };
         let before = expiry();
         let result = pair.node.reload_tls_without_overlap().await;
-        assert!(
-            matches!(result, Err(ReloadError::Revocations(_))),
-            "{result:?}"
-        );
+        assert_matches!(result, Err(ReloadError::Revocations(_)));
         sleep(Duration::from_secs(1)).await;
         assert!(
             expiry() > before,

@@ -85,4 +85,4 @@ fn show(path: &Path) -> String {
     escape_line(&path.to_string_lossy())
 }
 
-const DAY: Duration = Duration::from_secs(86_400);
+const DAY: Duration = Duration::from_hours(24);

@@ -1,5 +1,7 @@
 //! Tests for refuting accusations, updating the local record and leaving.
 
+use std::assert_matches;
+
 use super::*;
 
 fn local_version(swim: &Swim) -> (u64, u32) {
@@ -64,9 +66,9 @@ fn ack_to_accusing_ping_carries_refutation() {
     };
     assert_eq!(to, "a");
     let reply = GossipBody::decode(reply).unwrap();
-    assert!(matches!(reply.message, GossipMessage::Ack { probe: 5, .. }));
+    assert_matches!(reply.message, GossipMessage::Ack { probe: 5, .. });
     let first = reply.updates().next().unwrap().unwrap();
-    assert!(matches!(first, UpdateRef::Record(sent) if sent.incarnation.get() == 1));
+    assert_matches!(first, UpdateRef::Record(sent) if sent.incarnation.get() == 1);
 }
 
 /// After a pause, a node works through a backlog of pings before it reaches the pings of a final

@@ -1,3 +1,5 @@
+use std::assert_matches;
+
 use super::*;
 use crate::session::streams::state;
 
@@ -131,10 +133,7 @@ fn stream_window_doubles_to_target_and_shrinks() {
         let bytes = Bytes::from(vec![1; window as usize]);
         stream.inbound.push(bytes).unwrap();
         assert!(stream.inbound.push(Bytes::from_static(b"x")).is_err());
-        assert!(matches!(
-            stream.inbound.read(None),
-            Ok(ReadOutcome::Bytes(_))
-        ));
+        assert_matches!(stream.inbound.read(None), Ok(ReadOutcome::Bytes(_)));
         assert_eq!(stream.inbound.return_credit(wanted), Some(expected));
         window = expected;
     }

@@ -1,5 +1,7 @@
 //! Tests for the join token, which both sides must prove they know without ever sending it.
 
+use std::assert_matches;
+
 use super::harness::{AdmissionNetwork, generation, options};
 use super::*;
 use crate::crypto::Token;
@@ -209,7 +211,5 @@ fn stranger_cannot_postpone_joins_for_long() {
         after_ms: u32::MAX,
     };
     world.inject(1, LinkId::dialed(0), busy);
-    assert!(
-        matches!(world.outcomes(1)[..], [JoinOutcome::Busy { after, .. }] if after == RETRY_DELAY_MAX)
-    );
+    assert_matches!(world.outcomes(1)[..], [JoinOutcome::Busy { after, .. }] if after == RETRY_DELAY_MAX);
 }

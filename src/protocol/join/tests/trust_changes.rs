@@ -1,5 +1,6 @@
 //! Tests for certificates that change or stop being valid partway through a handshake or join.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use super::harness::{AdmissionNetwork, trust};
@@ -69,10 +70,10 @@ fn join_starts_over_after_harmless_reload() {
     }
     world.with(1, |node| node.reload_tls(node.context.now));
     world.run();
-    assert!(matches!(
+    assert_matches!(
         world.outcomes(1)[..],
         [JoinOutcome::Retry { .. }, JoinOutcome::Joined]
-    ));
+    );
     assert_eq!(world.refusals_by(1), []);
 }
 

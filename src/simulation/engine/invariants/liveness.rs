@@ -149,11 +149,11 @@ fn live_addresses_are_unique(membership: &Membership) -> Result<(), InvariantFai
         .map(|member| (member.record().addr, member.id()))
         .collect();
     addrs.sort_unstable();
-    match addrs.windows(2).find(|pair| pair[0].0 == pair[1].0) {
+    match addrs.array_windows().find(|[a, b]| a.0 == b.0) {
         None => Ok(()),
-        Some(pair) => Err(Invariant::LiveAddressesAreUnique.failure(
+        Some([(addr, first), (_, second)]) => Err(Invariant::LiveAddressesAreUnique.failure(
             "one member at each address",
-            format!("{} and {} at {}", pair[0].1, pair[1].1, pair[0].0),
+            format!("{first} and {second} at {addr}"),
         )),
     }
 }

@@ -21,7 +21,7 @@ use crate::scenario::spec::timeline::{TimeRef, TimelineEntry};
 use crate::{NodeId, NodeSet};
 
 /// Caps the waits that are derived from a scenario's timers.
-pub(crate) const SETTLE_TIME_MAX: Duration = Duration::from_secs(86_400);
+pub(crate) const SETTLE_TIME_MAX: Duration = Duration::from_hours(24);
 
 /// The steps to perform during a run.
 #[derive(Clone, Debug)]

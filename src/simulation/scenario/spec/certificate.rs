@@ -12,7 +12,7 @@ use crate::{CertValidity, CertificateAuthority, NodeCertificate, NodeId};
 use phalanx_common::Timestamp;
 use phalanx_trust::{TlsConfig, TlsContext, TlsPem};
 
-const DAY: Duration = Duration::from_secs(86_400);
+const DAY: Duration = Duration::from_hours(24);
 /// 9999-12-31T23:59:59Z, the last date that a certificate can hold.
 const LATEST_DATE: Timestamp = Timestamp::from_secs(253_402_300_799);
 

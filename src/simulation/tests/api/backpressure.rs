@@ -1,5 +1,6 @@
 //! Tests what happens when a receiver's handlers fail or can't keep up with the sender.
 
+use std::assert_matches;
 use std::num::NonZeroUsize;
 
 use bytes::Bytes;
@@ -30,10 +31,7 @@ fn failed_one_way_handlers_are_counted_and_logged() {
             }
             // A failed request isn't counted or logged, since its caller sees the error.
             let reply = messenger.request(&id(2), "parse", "").await;
-            assert!(
-                matches!(reply, Err(MessageError::HandlerFailed { .. })),
-                "{reply:?}"
-            );
+            assert_matches!(reply, Err(MessageError::HandlerFailed { .. }));
             sleep(secs(61)).await;
             assert_eq!(two.messenger().stats().one_way_failures, failures);
             assert_eq!(log_lines(&network, "invalid digit"), warnings);

@@ -1,6 +1,7 @@
 //! Tests the various ways to write a handler, requests to multiple members, and what happens to
 //! running handlers on removal or leave.
 
+use std::assert_matches;
 use std::error::Error;
 use std::io;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -359,15 +360,12 @@ async fn leave_waits_for_requests_and_streams(fixture: NodeFixture) {
     assert_eq!(text, "stored");
     let left = timeout(TEST_TIMEOUT / 2, left).await.unwrap();
     let reason = left.unwrap();
-    assert!(
-        matches!(
-            reason,
-            StopReason::Left {
-                acknowledged: 1,
-                ..
-            }
-        ),
-        "{reason:?}"
+    assert_matches!(
+        reason,
+        StopReason::Left {
+            acknowledged: 1,
+            ..
+        }
     );
     assert_eq!(stored.load(Ordering::SeqCst), 5);
 }

@@ -1,6 +1,7 @@
 //! Tests that byte streams between members are ordered and bidirectional, and that many can be open
 //! at once without blocking each other.
 
+use std::assert_matches;
 use std::num::NonZeroU32;
 use std::time::Duration;
 
@@ -107,7 +108,7 @@ async fn stream_reset_reaches_peer_with_code(fixture: NodeFixture) {
     let remote = with_timeout(opened.recv()).await.unwrap();
     two.abort().await;
     let read = with_timeout(local.read_bytes()).await;
-    assert!(matches!(read, Err(StreamError::Closed(_))), "{read:?}");
+    assert_matches!(read, Err(StreamError::Closed(_)));
     drop(remote);
 }
 

@@ -1,5 +1,6 @@
 //! Tests the dashboard in a real browser, against running brokers.
 
+use std::assert_matches;
 use std::fs;
 use std::time::{Duration, SystemTime};
 
@@ -870,7 +871,7 @@ fn browser_dashboard_searches_events_by_id_and_words() {
         assert!(found.iter().all(is_about_member), "{found:#?}");
     }
     let joins = search(&page, &format!("127.0.0.1:{} joined", fixture.port(1)));
-    assert!(matches!(&joins[..], [it] if it.contains("member 1 joined")));
+    assert_matches!(&joins[..], [it] if it.contains("member 1 joined"));
     assert_eq!(search(&page, "member 1 dead"), [""; 0]);
 }
 
