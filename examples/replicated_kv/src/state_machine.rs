@@ -12,6 +12,7 @@ use openraft::storage::{EntryResponder, RaftStateMachine};
 use openraft::type_config::alias::{SnapshotMetaOf, StoredMembershipOf};
 use openraft::{EntryPayload, OptionalSend, RaftSnapshotBuilder, SnapshotMeta, StoredMembership};
 use serde::{Deserialize, Serialize};
+use tokio::sync::Mutex;
 
 use crate::store::LogStore;
 use crate::{RaftLogEntry, RaftLogId, RaftSnapshot, TypeConfig};
@@ -21,6 +22,9 @@ use crate::{RaftLogEntry, RaftLogId, RaftSnapshot, TypeConfig};
 pub(crate) struct StateMachine {
     store: LogStore,
     state: Arc<RwLock<KvState>>,
+    /// Snapshots are built in a separate task. This keeps a slow build from overwriting a newer
+    /// snapshot that has just been installed.
+    saving: Arc<Mutex<()>>,
 }
 
 /// The replicated state. A snapshot is this struct serialized as JSON.
@@ -33,8 +37,11 @@ struct KvState {
 
 impl StateMachine {
     pub(crate) fn new(store: LogStore) -> Self {
-        let state = Arc::default();
-        Self { store, state }
+        Self {
+            store,
+            state: Arc::default(),
+            saving: Arc::default(),
+        }
     }
 
     /// Reads a value from local state, which may be stale. For an up-to-date read, first check with
@@ -110,9 +117,9 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         snapshot: Vec<u8>,
     ) -> io::Result<()> {
         let state: KvState = serde_json::from_slice(&snapshot)?;
-        let mut current = self.write();
+        let _saving = self.saving.lock().await;
         self.store.save_snapshot(&state)?;
-        *current = state;
+        *self.write() = state;
         Ok(())
     }
 
@@ -128,10 +135,9 @@ impl RaftSnapshotBuilder<TypeConfig> for StateMachine {
     type SnapshotData = Vec<u8>;
 
     async fn build_snapshot(&mut self) -> io::Result<RaftSnapshot> {
-        // This runs in its own task. Holding the lock while saving keeps it from overwriting a newer
-        // snapshot that has just been installed.
-        let state = self.read();
-        self.store.save_snapshot(&*state)?;
-        state.clone().into_snapshot()
+        let _saving = self.saving.lock().await;
+        let state = self.read().clone();
+        self.store.save_snapshot(&state)?;
+        state.into_snapshot()
     }
 }
