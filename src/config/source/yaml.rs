@@ -247,7 +247,7 @@ impl<'t> YamlTreeBuilder<'t> {
         }
     }
 
-    /// Returns the next event, skipping comments, which appear if another crate enables them.
+    /// Returns the next event, skipping comments in case the parser's `comments` feature is enabled.
     fn next(&mut self) -> Result<(Event<'t>, Span), YamlSyntaxError> {
         loop {
             match self.events.next_event() {

@@ -44,6 +44,7 @@ fn ordinary_spellings_equal_clean_ones() {
         (format!("---\n# generated\n---\n{}---\n", top("")), top("")),
         (link("latency: PT0.5S"), link("latency: 500ms")),
         ("nodes: {count: '3'}".to_owned(), top("")),
+        ("nodes: {!x count: !!int '3'}".to_owned(), top("")),
         (
             timeline(3, "at: 1s, every: 1s, times: 1_000, crash: n1", 1),
             timeline(3, "at: 1s, every: 1s, times: 1000, crash: n1", 1),
@@ -87,6 +88,10 @@ fn ambiguous_values_name_the_cause() {
     assert_refused("# nodes: {count: 1}", "the scenario is empty");
     assert_refused("nodes:\n\u{a0}\u{a0}count: 1", "line 2, found a no-break");
     assert_refused("nodes.count=3", ".properties");
+    assert_refused(
+        "nodes: {count: 1, !!binary Y29uZmln: {}}",
+        "without YAML tags",
+    );
     assert_refused(
         "nodes: {count: 1}\n---\nnodes: {count: 2}",
         "second document",

@@ -25,6 +25,7 @@ fn from_yaml<T: DeserializeOwned>(text: &str) -> Result<T, YamlError> {
         leading_zero_numbers_as_strings: true,
         // Templates often quote every value, including numbers.
         coerce_quoted_scalars: true,
+        // Configuration files ignore tags on keys too.
         reject_tagged_field_names: false,
         // The other budgets already bound aliases, and reusing one anchor often is ordinary.
         budget: serde_saphyr::budget! { max_nodes: YAML_NODES_MAX, enforce_alias_anchor_ratio: false },
