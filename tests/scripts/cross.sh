@@ -13,10 +13,10 @@ targets=("$@")
 export CARGO_TARGET_DIR=${CARGO_TARGET_DIR:-$PWD/target}/cross
 mkdir -p "$CARGO_TARGET_DIR"
 export TARGET_CC=$CARGO_TARGET_DIR/touch-outputs
-export TARGET_AR=$TARGET_CC
+export TARGET_CXX=$TARGET_CC TARGET_AR=$TARGET_CC
 cat >"$TARGET_CC" <<'END'
 #!/bin/sh
-# Stands in for the C compiler and archiver in build scripts by creating empty output files.
+# Stands in for the C and C++ compilers and the archiver in build scripts by creating empty output files.
 while [ $# -gt 0 ]; do
     case $1 in
     -o) touch "$2" ;;
