@@ -119,6 +119,7 @@ pub use model::nodes::{LinkSet, NodeGroups, NodeId, NodeSet};
 pub use model::rng::Probability;
 pub use model::traffic::{NodeTraffic, PacketKind, TrafficCount};
 pub use model::violation::{Invariant, InvariantViolation};
+pub use scenario::FaultKind;
 pub use testbed::{Chaos, Testbed, for_each_seed};
 pub use transcript::{
     ChangeCause, FaultPhase, ObservedChange, PacketOutcome, ProcessState, RefusalEntry,

@@ -78,8 +78,7 @@ pub use spec::units::{BitRate, ByteSize, DurationSpec, Percentage, Ppm};
 
 pub(crate) use execution::planned_fault::PlannedFault;
 pub(crate) use execution::shrink::drop_ranges;
-#[cfg(test)]
-pub(crate) use spec::chaos::FaultKind;
+pub use spec::chaos::FaultKind;
 pub(crate) use spec::chaos::FaultMix;
 pub(crate) use spec::read::parse_timeline;
 

@@ -21,8 +21,8 @@ use super::run::TestError;
 use crate::model::nodes::NodeId;
 use crate::model::rng::SimRng;
 use crate::scenario::{
-    ChaosSpec, DurationSpec, FaultAction, FaultMix, FaultSpec, LoadedScenario, NodeSelector,
-    RestartSpec, RunPlan, TimelineEntry, parse_timeline,
+    ChaosSpec, DurationSpec, FaultAction, FaultKind, FaultMix, FaultSpec, LoadedScenario,
+    NodeSelector, RestartSpec, RunPlan, TimelineEntry, parse_timeline,
 };
 use phalanx_common::ErrorChain;
 use phalanx_node::NodeBuilder;
@@ -47,8 +47,9 @@ type ProgramHandles<T> = BTreeMap<NodeId, BoxFuture<'static, Result<T, JoinError
 /// * up to 50 % packet loss and up to 500 ms of latency
 /// * crashes followed by a restart, graceful restarts, and pauses
 ///
-/// When a seed fails, [`for_each_seed`](super::for_each_seed) shrinks the list to the faults needed
-/// to reproduce the failure.
+/// Use [`Chaos::without`] to leave out some of them, and [`Testbed::chaos_faults`] to see what a
+/// seed picked. When a seed fails, [`for_each_seed`](super::for_each_seed) shrinks the list to the
+/// faults needed to reproduce the failure.
 ///
 /// # Examples
 ///
@@ -100,15 +101,27 @@ impl Testbed {
         }
     }
 
-    /// Returns the chaos test's faults, one per line.
-    #[cfg(test)]
-    pub(crate) fn chaos_faults(&self) -> Vec<String> {
-        self.chaos_plan
-            .lock()
-            .iter()
-            .flat_map(planned_faults)
-            .map(|fault| fault.to_line())
-            .collect()
+    /// Lists the chaos test's faults, one per line, in the syntax that [`Chaos::replay`] accepts.
+    ///
+    /// The list is empty until every member's program has returned its first handle. From then on
+    /// it is complete, including faults that have yet to start.
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// # mod phalanx { pub(crate) use phalanx_simulation as simulation; }
+    /// phalanx::simulation::for_each_seed([1], async |network| {
+    ///     network.chaos(3).run(|_, node| async { Ok(node.start().await?) }).await?;
+    ///     println!("{}", network.chaos_faults());
+    ///     Ok(())
+    /// });
+    /// ```
+    #[must_use]
+    pub fn chaos_faults(&self) -> String {
+        let plan = self.chaos_plan.lock();
+        let faults = plan.iter().flat_map(planned_faults);
+        let lines: Vec<_> = faults.map(|fault| fault_line(&fault)).collect();
+        lines.join("\n")
     }
 
     #[cfg(test)]
@@ -155,6 +168,31 @@ impl Chaos {
         self
     }
 
+    /// Leaves out the given kinds of fault, in addition to any that are already left out.
+    ///
+    /// The remaining kinds become more frequent, since faults still start at the same rate. Faults
+    /// passed to [`Chaos::replay`] are not filtered.
+    ///
+    /// Concurrent faults can add up to a partition, as when both links of a member in a cluster of
+    /// three are cut. Use [`Chaos::max_at_once`] to rule that out.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// # mod phalanx { pub(crate) use phalanx_simulation as simulation; }
+    /// use phalanx::simulation::FaultKind;
+    ///
+    /// # fn example(network: phalanx::simulation::Testbed) {
+    /// let chaos = network.chaos(5).without([FaultKind::Partition, FaultKind::Isolate]);
+    /// # }
+    /// ```
+    pub fn without(mut self, kinds: impl IntoIterator<Item = FaultKind>) -> Self {
+        for unwanted in kinds {
+            self.mix.kinds.retain(|kind| *kind != unwanted);
+        }
+        self
+    }
+
     /// Replaces each member that crashes or leaves instead of restarting it, as an autoscaler does.
     ///
     /// A replacement has a new id, address and certificate, and its contact points are the members
@@ -186,7 +224,8 @@ impl Chaos {
         self
     }
 
-    /// Replays the faults printed by a failed run instead of generating random ones.
+    /// Replays faults from a failure message or [`Testbed::chaos_faults`] instead of generating
+    /// random ones.
     ///
     /// `faults` uses the scenario timeline syntax, either with one fault per line or as a single
     /// list. Times are relative to the start of the run. The `PHALANX_FAULTS` environment variable
@@ -351,6 +390,9 @@ impl Chaos {
         let faults = match (&self.testbed.replay, &self.replay) {
             (Some(faults), _) => faults.clone(),
             (None, Some(text)) => parse_timeline(text)?,
+            (None, None) if self.mix.kinds.is_empty() => {
+                return Err("the chaos test has no faults; pass fewer kinds to `without`".into());
+            }
             (None, None) => {
                 let mut rng = SimRng::new(seed, "chaos");
                 let mut draws = (0..DRAWS_MAX).map(|_| self.draw(begin, &mut rng));
@@ -504,7 +546,12 @@ pub(super) fn planned_faults(plan: &RunPlan) -> Vec<TimelineEntry> {
     plan.faults.iter().map(|(_, fault)| fault.clone()).collect()
 }
 
-/// Formats faults as a list that [`Chaos::replay`] accepts.
+/// Formats a fault as an item of a list that has one fault per line.
+pub(super) fn fault_line(fault: &TimelineEntry) -> String {
+    format!("- {}", fault.to_line())
+}
+
+/// Formats faults as a single-line list that [`Chaos::replay`] accepts.
 pub(super) fn fault_list(faults: &[TimelineEntry]) -> String {
     let lines: Vec<_> = faults.iter().map(TimelineEntry::to_line).collect();
     format!("[{}]", lines.join(", "))

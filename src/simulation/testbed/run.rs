@@ -129,7 +129,7 @@ fn explain(
     rerun: impl Fn(Option<Vec<TimelineEntry>>) -> Option<FailedRun>,
 ) -> String {
     let difference = failed.difference(rerun(None).as_ref());
-    let drawn = failed.chaos_faults().map_or(0, |faults| faults.len());
+    let drawn = failed.chaos_faults().unwrap_or_default();
     failed = shrink(failed, |faults| rerun(Some(faults.to_vec())));
 
     let test = thread::current().name().unwrap_or_default().to_owned();
@@ -138,7 +138,7 @@ fn explain(
     let faults = faults.map(|faults| format!(" {FAULTS_VAR}='{}'", fault_list(&faults)));
     let faults = faults.unwrap_or_default();
     let command = format!("{SEEDS_VAR}={seed}..{seed}{faults} cargo test {test}");
-    let mut lines = vec![failed.describe(drawn)];
+    let mut lines = vec![failed.describe(&drawn)];
     lines.extend(difference);
     lines.push(match failed.write_report(&test, &command) {
         Ok(file) => format!("report: {}", file.display()),

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 use std::{env, fs, io};
 
-use super::chaos::planned_faults;
+use super::chaos::{fault_line, fault_list, planned_faults};
 use super::failure::Failure;
 use crate::report::{HtmlReportMeta, page};
 use crate::scenario::{FailedRule, RunPlan, ScenarioFailure, TimelineEntry};
@@ -35,9 +35,9 @@ impl FailedRun {
         self.chaos_plan.as_ref().map(planned_faults)
     }
 
-    /// Describes the failure, along with the faults, views and most recent log lines. `drawn` is
-    /// the number of faults before shrinking.
-    pub(super) fn describe(&self, drawn: usize) -> String {
+    /// Describes the failure, along with the faults, views and most recent log lines. `drawn` holds
+    /// the faults from before shrinking.
+    pub(super) fn describe(&self, drawn: &[TimelineEntry]) -> String {
         let Self { failure, at, .. } = self;
         let mut text = format!("{}\nafter {at:?}", failure.message);
         if let Some(node) = failure.node {
@@ -54,11 +54,11 @@ impl FailedRun {
         match self.chaos_faults() {
             Some(faults) if faults.is_empty() => section("faults", &["none required".to_owned()]),
             Some(faults) => {
-                let lines: Vec<_> = faults
-                    .iter()
-                    .map(|fault| format!("- {}", fault.to_line()))
-                    .collect();
-                section(&format!("{} of {drawn} faults", lines.len()), &lines);
+                let lines: Vec<_> = faults.iter().map(fault_line).collect();
+                section(
+                    &format!("{} of {} faults", lines.len(), drawn.len()),
+                    &lines,
+                );
             }
             None => {
                 let lines = self.last_lines(FAULTS_SHOWN, |entry| {
@@ -72,6 +72,12 @@ impl FailedRun {
         }
         section("views", &self.views);
         section("last log lines", &self.last_lines(LOG_LINES_SHOWN, is_log));
+        if self
+            .chaos_faults()
+            .is_some_and(|faults| faults.len() < drawn.len())
+        {
+            section("faults before shrinking", &[fault_list(drawn)]);
+        }
         text
     }
 

@@ -43,40 +43,51 @@ const FAULT_DURATION_MIN: Duration = Duration::from_millis(100);
 /// The upper limit for injected latency.
 const LATENCY_MAX_MS: u64 = 500;
 /// The minimum time allotted to each node in a rolling restart. The node is down for half of it.
+#[cfg(test)]
 const ROLLING_TURN_MIN: Duration = Duration::from_secs(2);
 
+/// A kind of random fault, as passed to [`Chaos::without`](crate::Chaos::without).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[cfg_attr(
-    not(test),
-    expect(dead_code, reason = "only the swarm test draws some kinds")
-)]
-pub(crate) enum FaultKind {
-    /// A firewall forgets a node's connections.
+#[non_exhaustive]
+pub enum FaultKind {
+    /// A firewall forgets a member's established connections.
     Blackhole,
+    /// A member is killed, and restarts when the fault ends.
     Crash,
-    /// The link between two nodes is cut.
+    /// The link between two members is cut.
     Cut,
     /// The nodes are spread over three sites, and two of the sites are cut off from each other.
+    #[cfg(test)]
     CutSites,
     /// A node can send but not receive.
+    #[cfg(test)]
     Deaf,
+    /// One member is cut off from the rest.
     Isolate,
+    /// Every link gets up to 500 ms of latency.
     Latency,
-    /// A graceful restart.
+    /// A member leaves gracefully, and restarts when the fault ends.
     Leave,
+    /// Every link loses up to 50 % of its packets.
     Loss,
     /// A node can receive but not send.
+    #[cfg(test)]
     Mute,
-    /// The link between two nodes is cut in one direction.
+    /// The link between two members is cut in one direction.
     Oneway,
+    /// The members are split into two sides.
     Partition,
+    /// A member's process is paused.
     Pause,
-    /// A firewall rejects all traffic between two nodes.
+    /// A firewall rejects all traffic between two members.
     Reject,
+    /// A member is killed and restarts immediately.
     Restart,
     /// Nodes restart gracefully, one at a time.
+    #[cfg(test)]
     RollingRestart,
     /// A node restarts while its traffic with another node is being dropped or rejected.
+    #[cfg(test)]
     StartBehindCut,
 }
 
@@ -222,6 +233,7 @@ fn random_entries(
         FaultKind::Blackhole => FaultSpec::Blackhole(one(rng)),
         FaultKind::Crash => FaultSpec::Crash(one(rng)),
         FaultKind::Cut => FaultSpec::Cut(between(two(rng).map(only))),
+        #[cfg(test)]
         FaultKind::CutSites => {
             let firsts = two(rng);
             let mut sites = firsts.map(|first| vec![first]);
@@ -232,6 +244,7 @@ fn random_entries(
             }
             FaultSpec::Cut(between(sites.map(|site| NodeSelector::from_nodes(&site))))
         }
+        #[cfg(test)]
         FaultKind::Deaf => oneway(None, Some(one(rng))),
         FaultKind::Isolate => FaultSpec::Isolate(one(rng)),
         FaultKind::Latency => {
@@ -243,6 +256,7 @@ fn random_entries(
         }
         FaultKind::Leave => FaultSpec::Leave(one(rng)),
         FaultKind::Loss => FaultSpec::Link(loss(1 + rng.below(50))),
+        #[cfg(test)]
         FaultKind::Mute => oneway(Some(one(rng)), None),
         FaultKind::Oneway => {
             let [from, to] = two(rng).map(only);
@@ -257,7 +271,9 @@ fn random_entries(
         FaultKind::Pause => FaultSpec::Pause(one(rng)),
         FaultKind::Reject => FaultSpec::Reject(between(two(rng).map(only))),
         FaultKind::Restart => restart(one(rng)),
+        #[cfg(test)]
         FaultKind::RollingRestart => return rolling_restart(at, lasts, nodes),
+        #[cfg(test)]
         FaultKind::StartBehindCut => {
             let ends = two(rng);
             let cut = [FaultSpec::Cut, FaultSpec::Reject][rng.below(2)](between(ends.map(only)));
@@ -267,6 +283,7 @@ fn random_entries(
 }
 
 /// Gracefully restarts as many nodes as `lasts` allows, but always at least one.
+#[cfg(test)]
 fn rolling_restart(at: Duration, lasts: Duration, nodes: &[NodeId]) -> Vec<TimelineEntry> {
     let count = u32::try_from(nodes.len()).unwrap_or(u32::MAX);
     let turn = (lasts / count).max(ROLLING_TURN_MIN).min(lasts);

@@ -10,8 +10,9 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::failures::{assert_contains, failure_of};
+use crate::scenario::FaultMix;
 use crate::tests::{TestResult, secs};
-use crate::{ProcessState, Testbed, for_each_seed};
+use crate::{FaultKind, ProcessState, Testbed, for_each_seed};
 use phalanx_gossip::member::{MemberId, MemberState};
 use phalanx_messages::DeliveryStatus;
 use phalanx_node::transport::Transport;
@@ -386,7 +387,7 @@ fn chaos_draws_every_kind_and_heals() {
         for node in &nodes {
             node.wait_until(|live| live.len() == 3).await?;
         }
-        let faults = network.chaos_faults().join(" ");
+        let faults = network.chaos_faults();
         let words = faults.split([' ', '{']);
         kinds
             .lock()
@@ -410,6 +411,52 @@ fn chaos_draws_every_kind_and_heals() {
     ] {
         assert!(kinds.contains(kind), "{kind} should be among {kinds:?}");
     }
+}
+
+/// Returns the faults of a busy run that leaves out `kinds`.
+fn faults_without(kinds: &[FaultKind]) -> String {
+    let faults = Mutex::new(String::new());
+    for_each_seed([1], async |network| {
+        let chaos = network.chaos(5).mean_gap(Duration::from_millis(100));
+        let chaos = chaos.max_at_once(200).without(kinds.iter().copied());
+        let chaos = chaos.max_fault_duration(Duration::from_millis(200));
+        network.set_timer_slack(secs(1));
+        chaos.run(|_, _| idle()).await?;
+        *faults.lock() = network.chaos_faults();
+        Ok(())
+    });
+    faults.into_inner()
+}
+
+#[test]
+fn chaos_leaves_out_only_the_given_kinds() {
+    let all = FaultMix::default().kinds;
+    for unwanted in all.chunks(2) {
+        let faults = faults_without(unwanted);
+        for kind in &all {
+            let key = format!("{kind:?}:").to_lowercase();
+            assert_eq!(faults.contains(&key), !unwanted.contains(kind), "{key}");
+        }
+    }
+    let text = failure_of(async |network| {
+        let chaos = network.chaos(2).without(all.clone());
+        chaos.run(|_, _| idle()).await?;
+        Ok(())
+    });
+    assert_contains(&text, &["pass fewer kinds to `without`"]);
+}
+
+#[test]
+fn faults_of_a_passing_run_can_be_replayed() {
+    let faults = faults_without(&[]);
+    for_each_seed([2], async |network| {
+        assert_eq!(network.chaos_faults(), "");
+        let chaos = network.chaos(5).without([FaultKind::Pause]);
+        network.set_timer_slack(secs(1));
+        chaos.replay(&faults).run(|_, _| idle()).await?;
+        assert_eq!(network.chaos_faults(), faults);
+        Ok(())
+    });
 }
 
 /// Fails only if n1 was restarted and n2 was paused.
@@ -454,6 +501,10 @@ fn failing_seed_shrinks_to_replayable_faults() {
         let again = failure_of(async |network| needs_two_faults(network, Some(printed)).await);
         assert_contains(&again, &["planted failure", "2 of 2 faults", variable]);
     }
+    let (_, drawn) = text.split_once("faults before shrinking:\n").unwrap();
+    let drawn = drawn.lines().next().unwrap();
+    let count = format!("\n2 of {} faults", drawn.matches("{at: ").count());
+    assert_contains(&text, &[&count]);
     for fault in faults {
         for_each_seed([1], async |network| {
             needs_two_faults(network, Some(fault)).await
