@@ -1,20 +1,21 @@
 //! Drives a real browser so that tests can read text, press keys and take screenshots.
 //!
-//! This uses the W3C WebDriver protocol, falling back to Chromium's own commands where WebDriver
-//! has no equivalent.
+//! This uses the W3C WebDriver protocol, and leaves the few things that it can't do to an
+//! [`Engine`]. Tests run in Chromium, or in Firefox if `PHALANX_BROWSER` is set to `firefox`.
 
-use std::io::{BufRead, BufReader, Read, Write};
-use std::net::{Ipv4Addr, TcpStream};
+mod chromium;
+mod firefox;
+mod session;
+
+use std::env;
 use std::path::Path;
 use std::time::Duration;
 
 use base64ct::{Base64, Encoding};
-use phalanx_test_support::{isolated_command, require, skip};
 use serde_json::{Value, json};
-use tempfile::TempDir;
 
-use super::browser::HeadlessBrowser;
-use super::{ChildProcess, free_ports, wait_until};
+use super::wait_until;
+use session::Session;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -42,83 +43,59 @@ impl Viewport {
     };
 }
 
+/// The operations that differ between browsers. [`BrowserPage`] documents them.
+trait Engine {
+    fn start(&self) -> Option<Session>;
+    fn run_on_load(&self, session: &Session, script: &str);
+    fn emulate(&self, session: &Session, scheme: &str, viewport: Viewport);
+    fn console_errors(&self, session: &Session) -> Vec<String>;
+}
+
 /// A browser window. Dropping it closes the browser.
 pub(crate) struct BrowserPage {
-    port: u16,
-    session: String,
-    _driver: ChildProcess,
-    _directory: TempDir,
+    session: Session,
+    engine: &'static dyn Engine,
 }
 
 impl BrowserPage {
     /// Opens a blank window, or reports a skip and returns `None` if the browser or its driver
     /// isn't installed.
     pub(crate) fn open() -> Option<Self> {
-        HeadlessBrowser::find()?;
-        if !require("chromedriver") {
-            return None;
-        }
-        let directory = TempDir::new().unwrap();
-        let port = *free_ports(1).start();
-        let mut driver = isolated_command("chromedriver");
-        driver.arg(format!("--port={port}"));
-        let mut page = Self {
-            port,
-            session: String::new(),
-            _driver: ChildProcess::spawn("chromedriver", &mut driver, directory.path()),
-            _directory: directory,
+        let engine: &dyn Engine = match env::var("PHALANX_BROWSER").as_deref() {
+            Ok("chromium") | Err(_) => &chromium::Chromium,
+            Ok("firefox") => &firefox::Firefox,
+            Ok(other) => panic!("PHALANX_BROWSER must be chromium or firefox, got {other}"),
         };
-        wait_until("the driver is ready", TIMEOUT, || {
-            driver_request(port, "GET", "/status", None)
-        });
-        // Disable name resolution so that the browser can only reach this machine.
-        let options = [
-            "--headless=new",
-            "--no-sandbox",
-            "--disable-gpu",
-            "--disable-dev-shm-usage",
-            "--no-first-run",
-            "--hide-scrollbars",
-            "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1",
-        ];
-        let wanted = json!({ "capabilities": { "alwaysMatch": {
-            "goog:chromeOptions": { "args": options },
-            "goog:loggingPrefs": { "browser": "ALL" },
-        }}});
-        let opened = driver_request(port, "POST", "/session", Some(&wanted))
-            .inspect_err(|error| skip(&format!("the program chromedriver to work ({error})")))
-            .ok()?;
-        page.session = opened["sessionId"].as_str().unwrap().to_owned();
-        Some(page)
+        let session = engine.start()?;
+        Some(Self { session, engine })
     }
 
     pub(crate) fn navigate(&self, url: &str) {
-        self.command("url", &json!({ "url": url }));
+        self.session.command("url", &json!({ "url": url }));
     }
 
     /// Presses the browser's Back button.
     pub(crate) fn go_back(&self) {
-        self.command("back", &json!({}));
+        self.session.command("back", &json!({}));
     }
 
     pub(crate) fn reload(&self) {
-        self.command("refresh", &json!({}));
+        self.session.command("refresh", &json!({}));
     }
 
     /// Returns the URL in the address bar.
     pub(crate) fn address(&self) -> String {
-        self.get("url").as_str().unwrap().to_owned()
+        self.session.get("url").as_str().unwrap().to_owned()
     }
 
-    /// Runs a script in every page loaded from now on, before the page's own scripts.
+    /// Runs a script in every page loaded over HTTP from now on, before the page's own scripts.
     pub(crate) fn run_on_load(&self, script: &str) {
-        let params = json!({ "source": script });
-        self.chromium("Page.addScriptToEvaluateOnNewDocument", &params);
+        self.engine.run_on_load(&self.session, script);
     }
 
     /// Runs a script and returns its result.
     pub(crate) fn run(&self, script: &str) -> Value {
-        self.command("execute/sync", &json!({ "script": script, "args": [] }))
+        self.session.run(script)
     }
 
     /// Returns the text of the first element matching `selector`, or an empty string if nothing
@@ -148,7 +125,8 @@ impl BrowserPage {
         });
         let keyboard =
             json!({ "type": "key", "id": "keyboard", "actions": keys.collect::<Vec<_>>() });
-        self.command("actions", &json!({ "actions": [keyboard] }));
+        self.session
+            .command("actions", &json!({ "actions": [keyboard] }));
     }
 
     /// Presses `key` while holding `modifier`.
@@ -161,7 +139,8 @@ impl BrowserPage {
         ];
         let keys = keys.map(|(kind, key)| json!({ "type": kind, "value": key }));
         let keyboard = json!({ "type": "key", "id": "keyboard", "actions": keys });
-        self.command("actions", &json!({ "actions": [keyboard] }));
+        self.session
+            .command("actions", &json!({ "actions": [keyboard] }));
     }
 
     /// Presses Tab until an element matching `selector` has the focus.
@@ -194,7 +173,8 @@ impl BrowserPage {
             "parameters": { "pointerType": pointer },
             "actions": steps,
         });
-        self.command("actions", &json!({ "actions": [pointer] }));
+        self.session
+            .command("actions", &json!({ "actions": [pointer] }));
     }
 
     /// Scrolls an element into view and returns its centre.
@@ -217,7 +197,7 @@ impl BrowserPage {
             for scheme in ["dark", "light"] {
                 self.emulate(scheme, viewport);
                 let place = format!("in the {scheme} theme at {} px", viewport.width);
-                let measured = self.run(include_str!("contrast.js"));
+                let measured = self.run(include_str!("../contrast.js"));
                 let mut texts: Vec<(f64, String)> = serde_json::from_value(measured).unwrap();
                 assert!(!texts.is_empty(), "the page should contain text");
                 texts.retain(|(contrast, _)| *contrast < 4.5);
@@ -230,10 +210,12 @@ impl BrowserPage {
 
     /// Returns the focused element's role and name, as a screen reader would announce them.
     pub(crate) fn focused(&self) -> (String, String) {
-        let active = self.get("element/active");
+        let active = self.session.get("element/active");
         let element = active.as_object().unwrap().values().next().unwrap();
         let property = |what| {
-            let response = self.get(&format!("element/{}/{what}", element.as_str().unwrap()));
+            let response = self
+                .session
+                .get(&format!("element/{}/{what}", element.as_str().unwrap()));
             response.as_str().unwrap().to_owned()
         };
         (property("computedrole"), property("computedlabel"))
@@ -241,22 +223,14 @@ impl BrowserPage {
 
     /// Sets the viewport and the colour scheme, which is `light` or `dark`.
     pub(crate) fn emulate(&self, scheme: &str, viewport: Viewport) {
-        let Viewport { width, height } = viewport;
-        let feature = json!({ "name": "prefers-color-scheme", "value": scheme });
-        self.chromium(
-            "Emulation.setEmulatedMedia",
-            &json!({ "features": [feature] }),
-        );
-        let size = json!({ "width": width, "height": height, "deviceScaleFactor": 1, "mobile": width < 600 });
-        self.chromium("Emulation.setDeviceMetricsOverride", &size);
+        self.engine.emulate(&self.session, scheme, viewport);
         // Give the page two frames to adapt.
         self.run("return new Promise((done) => requestAnimationFrame(() => requestAnimationFrame(done)))");
     }
 
     /// Returns a PNG screenshot.
     pub(crate) fn screenshot(&self) -> Vec<u8> {
-        let capture = self.chromium("Page.captureScreenshot", &json!({ "format": "png" }));
-        Base64::decode_vec(capture["data"].as_str().unwrap()).unwrap()
+        Base64::decode_vec(self.session.get("screenshot").as_str().unwrap()).unwrap()
     }
 
     /// Opens a simulation report and returns a screenshot that ends below its chart.
@@ -277,81 +251,6 @@ impl BrowserPage {
 
     /// Returns the errors and warnings that the browser has logged since the last call.
     pub(crate) fn console_errors(&self) -> Vec<String> {
-        self.command("se/log", &json!({ "type": "browser" }))
-            .as_array()
-            .unwrap()
-            .iter()
-            .map(|entry| entry["message"].as_str().unwrap().to_owned())
-            .collect()
-    }
-
-    fn chromium(&self, command: &str, params: &Value) -> Value {
-        self.command(
-            "goog/cdp/execute",
-            &json!({ "cmd": command, "params": params }),
-        )
-    }
-
-    fn command(&self, name: &str, body: &Value) -> Value {
-        let path = format!("/session/{}/{name}", self.session);
-        driver_request(self.port, "POST", &path, Some(body)).unwrap()
-    }
-
-    fn get(&self, name: &str) -> Value {
-        let path = format!("/session/{}/{name}", self.session);
-        driver_request(self.port, "GET", &path, None).unwrap()
-    }
-}
-
-impl Drop for BrowserPage {
-    /// The driver won't close the browser unless asked to.
-    fn drop(&mut self) {
-        let path = format!("/session/{}", self.session);
-        if let Err(error) = driver_request(self.port, "DELETE", &path, None) {
-            eprintln!("the browser may live on: {error}");
-        }
-    }
-}
-
-/// Sends a request to the driver and returns the response's `value`.
-fn driver_request(
-    port: u16,
-    method: &str,
-    path: &str,
-    body: Option<&Value>,
-) -> Result<Value, String> {
-    let text = |error: std::io::Error| error.to_string();
-    let body = body.map(Value::to_string).unwrap_or_default();
-    let mut stream = TcpStream::connect((Ipv4Addr::LOCALHOST, port)).map_err(text)?;
-    stream.set_read_timeout(Some(TIMEOUT)).map_err(text)?;
-    write!(
-        stream,
-        "{method} {path} HTTP/1.1\r\nHost: 127.0.0.1:{port}\r\nContent-Type: application/json\r\nContent-Length: {}\r\n\r\n{body}",
-        body.len()
-    )
-    .map_err(text)?;
-    let mut reader = BufReader::new(stream);
-    let mut status = String::new();
-    let mut length = 0;
-    reader.read_line(&mut status).map_err(text)?;
-    loop {
-        let mut line = String::new();
-        reader.read_line(&mut line).map_err(text)?;
-        match line.trim_end().split_once(':') {
-            Some((name, value)) if name.eq_ignore_ascii_case("content-length") => {
-                length = value.trim().parse().map_err(|_| line.clone())?;
-            }
-            Some(_) => {}
-            None => break,
-        }
-    }
-    let mut response = vec![0; length];
-    reader.read_exact(&mut response).map_err(text)?;
-    let mut response: Value =
-        serde_json::from_slice(&response).map_err(|error| error.to_string())?;
-    if status.contains(" 200 ") {
-        Ok(response["value"].take())
-    } else {
-        Err(response.to_string())
+        self.engine.console_errors(&self.session)
     }
 }

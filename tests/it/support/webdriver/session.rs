@@ -1,0 +1,121 @@
+//! A W3C WebDriver session, and the driver process that serves it.
+
+use std::io::{BufRead, BufReader, Read, Write};
+use std::net::{Ipv4Addr, TcpStream};
+use std::path::Path;
+
+use phalanx_test_support::{isolated_command, require, skip};
+use serde_json::{Value, json};
+use tempfile::TempDir;
+
+use super::TIMEOUT;
+use crate::support::{ChildProcess, free_ports, wait_until};
+
+/// Dropping a session closes its browser.
+pub(super) struct Session {
+    port: u16,
+    id: String,
+    _driver: ChildProcess,
+    directory: TempDir,
+}
+
+impl Session {
+    /// Starts the program `driver` and has it launch a browser, or reports a skip and returns
+    /// `None`.
+    pub(super) fn start(driver: &str, args: &[&str], capabilities: &Value) -> Option<Self> {
+        if !require(driver) {
+            return None;
+        }
+        let directory = TempDir::new().unwrap();
+        let port = *free_ports(1).start();
+        let mut command = isolated_command(driver);
+        command.arg(format!("--port={port}")).args(args);
+        command.env("HOME", directory.path());
+        let process = ChildProcess::spawn(driver, &mut command, directory.path());
+        wait_until("the driver is ready", TIMEOUT, || {
+            driver_request(port, "GET", "/status", None)
+        });
+        let wanted = json!({ "capabilities": { "alwaysMatch": capabilities } });
+        let opened = driver_request(port, "POST", "/session", Some(&wanted))
+            .inspect_err(|error| skip(&format!("the program {driver} to work ({error})")))
+            .ok()?;
+        Some(Self {
+            port,
+            id: opened["sessionId"].as_str().unwrap().to_owned(),
+            _driver: process,
+            directory,
+        })
+    }
+
+    /// Returns a scratch directory that lasts as long as the session.
+    pub(super) fn directory(&self) -> &Path {
+        self.directory.path()
+    }
+
+    pub(super) fn command(&self, name: &str, body: &Value) -> Value {
+        let path = format!("/session/{}/{name}", self.id);
+        driver_request(self.port, "POST", &path, Some(body)).unwrap()
+    }
+
+    pub(super) fn get(&self, name: &str) -> Value {
+        let path = format!("/session/{}/{name}", self.id);
+        driver_request(self.port, "GET", &path, None).unwrap()
+    }
+
+    pub(super) fn run(&self, script: &str) -> Value {
+        self.command("execute/sync", &json!({ "script": script, "args": [] }))
+    }
+}
+
+impl Drop for Session {
+    /// The driver won't close the browser unless asked to.
+    fn drop(&mut self) {
+        let path = format!("/session/{}", self.id);
+        if let Err(error) = driver_request(self.port, "DELETE", &path, None) {
+            eprintln!("the browser may live on: {error}");
+        }
+    }
+}
+
+/// Sends a request to the driver and returns the response's `value`.
+fn driver_request(
+    port: u16,
+    method: &str,
+    path: &str,
+    body: Option<&Value>,
+) -> Result<Value, String> {
+    let text = |error: std::io::Error| error.to_string();
+    let body = body.map(Value::to_string).unwrap_or_default();
+    let mut stream = TcpStream::connect((Ipv4Addr::LOCALHOST, port)).map_err(text)?;
+    stream.set_read_timeout(Some(TIMEOUT)).map_err(text)?;
+    write!(
+        stream,
+        "{method} {path} HTTP/1.1\r\nHost: 127.0.0.1:{port}\r\nContent-Type: application/json\r\nContent-Length: {}\r\n\r\n{body}",
+        body.len()
+    )
+    .map_err(text)?;
+    let mut reader = BufReader::new(stream);
+    let mut status = String::new();
+    let mut length = 0;
+    reader.read_line(&mut status).map_err(text)?;
+    loop {
+        let mut line = String::new();
+        reader.read_line(&mut line).map_err(text)?;
+        match line.trim_end().split_once(':') {
+            Some((name, value)) if name.eq_ignore_ascii_case("content-length") => {
+                length = value.trim().parse().map_err(|_| line.clone())?;
+            }
+            Some(_) => {}
+            None => break,
+        }
+    }
+    let mut response = vec![0; length];
+    reader.read_exact(&mut response).map_err(text)?;
+    let mut response: Value =
+        serde_json::from_slice(&response).map_err(|error| error.to_string())?;
+    if status.contains(" 200 ") {
+        Ok(response["value"].take())
+    } else {
+        Err(response.to_string())
+    }
+}
