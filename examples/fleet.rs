@@ -1,9 +1,10 @@
 //! One worker in an autoscaled fleet. The workers divide a fixed set of shards among themselves, and
-//! each one caches the keys in its shards. A worker gives up its shards while it is cut off, and
-//! discards its cache whenever other workers may have held them.
+//! each one caches the keys in its shards. A worker serves nothing while it is cut off, and reloads
+//! a key if another worker may have served it.
 //!
 //! The worker prints the address at which it answers `GET /KEY` and `PUT /KEY`, where keys are
-//! numbers. The `store` directory stands in for a database that all workers share.
+//! numbers, and lists its shards at `GET /`. The `store` directory stands in for a database that all
+//! workers share.
 //!
 //! Requires the `admin` feature. To use it, also enable tokio's `signal` feature.
 
@@ -19,10 +20,13 @@ use axum::http::StatusCode;
 use axum::routing::get;
 use phalanx::admin::{AdminConfig, AdminServer};
 use phalanx::members::Role;
-use phalanx::{Credentials, LiveView, Node, NodeStopped, Reachability, StopReason};
+use phalanx::{Credentials, Node, StopReason};
 use tokio::net::TcpListener;
+use tokio::time::Instant;
 
 const SHARDS: u32 = 12;
+/// Limits how long a value stays stale if another worker wrote it and never said so.
+const LIFETIME: Duration = Duration::from_mins(5);
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[tokio::main]
@@ -57,11 +61,13 @@ async fn main() -> Result<(), Box<dyn Error>> {
         node: node.clone(),
         cache: Mutex::default(),
     });
-    let router = Router::new().route("/{key}", get(read).put(write));
-    tokio::spawn(axum::serve(listener, router.with_state(worker.clone())).into_future());
+    let router = Router::new()
+        .route("/", get(describe))
+        .route("/{key}", get(read).put(write));
+    tokio::spawn(axum::serve(listener, router.with_state(worker)).into_future());
 
     tokio::select! {
-        _ = worker.follow_shards() => {}
+        _ = node.stopped() => {}
         result = shutdown_signal() => result?,
     }
     match node.leave(LEAVE_TIMEOUT).await {
@@ -72,63 +78,34 @@ async fn main() -> Result<(), Box<dyn Error>> {
 
 struct Worker {
     node: Node,
-    cache: Mutex<Cache>,
+    /// A real cache would also limit its size.
+    cache: Mutex<HashMap<u32, Entry>>,
 }
 
-#[derive(Default)]
-struct Cache {
-    /// The ownership epoch in which the values were cached.
-    epoch: u64,
-    values: HashMap<u32, String>,
+struct Entry {
+    value: String,
+    tenure: u64,
+    cached_at: Instant,
+}
+
+impl Entry {
+    fn new(value: String, tenure: u64) -> Self {
+        Self {
+            value,
+            tenure,
+            cached_at: Instant::now(),
+        }
+    }
 }
 
 impl Worker {
-    /// Keeps this worker's shards up to date until the node stops.
-    async fn follow_shards(&self) -> Result<(), NodeStopped> {
-        self.node.ready().await?;
-        let (mut live, mut reachability) = (self.node.watch(), self.node.watch_reachability());
-        let mut shards = BTreeSet::new();
-        loop {
-            let (view, status) = (live.borrow_and_update(), reachability.borrow_and_update());
-            let is_ours = |shard: &u32| self.owns(&view, *shard);
-            match status {
-                Reachability::Connected => shards = (0..SHARDS).filter(is_ours).collect(),
-                Reachability::CutOff => shards.clear(),
-                _ => shards.retain(is_ours),
-            }
-            // A shard that has moved away may be modified before it comes back.
-            let is_kept = |key: &u32, _: &mut String| shards.contains(&(key % SHARDS));
-            self.lock_cache().values.retain(is_kept);
-            println!("{status}, {} workers, shards {shards:?}", view.len());
-            tokio::select! {
-                changed = live.changed() => changed?,
-                changed = reachability.changed() => changed?,
-            }
-        }
+    /// Fails unless this worker may serve `key`.
+    fn tenure(&self, key: u32) -> Result<u64, StatusCode> {
+        let tenure = self.node.tenure((key % SHARDS).to_string());
+        tenure.ok_or(StatusCode::MISDIRECTED_REQUEST)
     }
 
-    /// Locks the cache if this worker may serve `key`, first discarding anything that may be stale.
-    fn cache_for(&self, key: u32) -> Result<MutexGuard<'_, Cache>, StatusCode> {
-        let mut cache = self.lock_cache();
-        let Some(epoch) = self.node.ownership_epoch() else {
-            return Err(StatusCode::SERVICE_UNAVAILABLE);
-        };
-        if epoch != cache.epoch {
-            cache.values.clear();
-            cache.epoch = epoch;
-        }
-        if !self.owns(&self.node.live(), key % SHARDS) {
-            return Err(StatusCode::MISDIRECTED_REQUEST);
-        }
-        Ok(cache)
-    }
-
-    fn owns(&self, view: &LiveView, shard: u32) -> bool {
-        let owner = view.owner(shard.to_string());
-        owner.is_some_and(|owner| owner.id() == self.node.id())
-    }
-
-    fn lock_cache(&self) -> MutexGuard<'_, Cache> {
+    fn lock_cache(&self) -> MutexGuard<'_, HashMap<u32, Entry>> {
         self.cache.lock().expect("lock should not be poisoned")
     }
 }
@@ -137,12 +114,16 @@ async fn read(
     State(worker): State<Arc<Worker>>,
     Path(key): Path<u32>,
 ) -> Result<String, StatusCode> {
-    let mut cache = worker.cache_for(key)?;
-    if let Some(value) = cache.values.get(&key) {
-        return Ok(value.clone());
+    let mut cache = worker.lock_cache();
+    let tenure = worker.tenure(key)?;
+    if let Some(entry) = cache.get(&key)
+        && entry.tenure == tenure
+        && entry.cached_at.elapsed() < LIFETIME
+    {
+        return Ok(entry.value.clone());
     }
     let value = fs::read_to_string(format!("store/{key}")).or(Err(StatusCode::NOT_FOUND))?;
-    cache.values.insert(key, value.clone());
+    cache.insert(key, Entry::new(value.clone(), tenure));
     Ok(value)
 }
 
@@ -151,10 +132,21 @@ async fn write(
     Path(key): Path<u32>,
     value: String,
 ) -> Result<(), StatusCode> {
-    let mut cache = worker.cache_for(key)?;
+    let mut cache = worker.lock_cache();
+    let tenure = worker.tenure(key)?;
     fs::write(format!("store/{key}"), &value).or(Err(StatusCode::INTERNAL_SERVER_ERROR))?;
-    cache.values.insert(key, value);
+    // If the key moved during the write, its new owner may have cached the old value.
+    if worker.tenure(key)? != tenure {
+        return Err(StatusCode::MISDIRECTED_REQUEST);
+    }
+    cache.insert(key, Entry::new(value, tenure));
     Ok(())
+}
+
+async fn describe(State(worker): State<Arc<Worker>>) -> String {
+    let (status, workers) = (worker.node.reachability(), worker.node.live().len());
+    let shards = BTreeSet::from_iter((0..SHARDS).filter(|shard| worker.tenure(*shard).is_ok()));
+    format!("{status}, {workers} workers, shards {shards:?}")
 }
 
 /// Waits for Ctrl-C, or for the SIGTERM that precedes a scale-down.

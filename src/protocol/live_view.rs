@@ -361,8 +361,8 @@ impl LiveMember {
     }
 
     /// Ranks this member for a hashed key. The highest-ranked member owns the key.
-    fn rank(&self, key: u64) -> (u64, Reverse<&MemberId>) {
-        (mix(self.id_hash ^ key), Reverse(&self.id))
+    pub(crate) fn rank(&self, key: u64) -> (u64, Reverse<&MemberId>) {
+        (weight(self.id_hash, key), Reverse(&self.id))
     }
 }
 
@@ -373,8 +373,9 @@ impl AsRef<str> for LiveMember {
     }
 }
 
-/// The SplitMix64 finalizer.
-const fn mix(mut x: u64) -> u64 {
+/// Mixes a hashed id and key with the SplitMix64 finalizer.
+pub(crate) const fn weight(id: u64, key: u64) -> u64 {
+    let mut x = id ^ key;
     x = (x ^ (x >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
     x = (x ^ (x >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
     x ^ (x >> 31)

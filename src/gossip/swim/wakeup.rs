@@ -25,19 +25,25 @@ impl Swim {
     /// Classifies a wakeup that comes `late_by` after the requested time.
     #[must_use]
     pub fn classify_wakeup(&self, late_by: Duration) -> Wakeup {
-        let (config, live_len) = (&self.context.config, self.view.live_len());
-        if late_by <= config.probe_timeout {
+        if late_by <= self.context.config.probe_timeout {
             return Wakeup::OnTime;
         }
         // The pause may have begun a probe interval before the missed wakeup, but a peer needs
         // about as long to raise its suspicion. We can't count on getting `failure_timeout`, since
         // the kernel may have been paused too.
-        let timeout = SuspicionTimeout::new(config, live_len);
-        if late_by >= timeout.duration(CONFIRMATIONS_MAX) && live_len > 1 {
+        if self.shortest_suspicion().is_some_and(|it| late_by >= it) {
             Wakeup::Paused
         } else {
             Wakeup::Late
         }
+    }
+
+    /// Returns the minimum time that a suspect gets to refute, or `None` if this node is alone.
+    #[must_use]
+    pub fn shortest_suspicion(&self) -> Option<Duration> {
+        let live_len = self.view.live_len();
+        let timeout = SuspicionTimeout::new(&self.context.config, live_len);
+        (live_len > 1).then(|| timeout.duration(CONFIRMATIONS_MAX))
     }
 
     /// Reports that this node woke up `late_by` after the requested time.

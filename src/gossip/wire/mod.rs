@@ -21,4 +21,5 @@ pub mod hash;
 pub mod message;
 pub mod standing;
 pub mod sync;
+pub mod takeover;
 pub mod update;

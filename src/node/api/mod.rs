@@ -9,6 +9,7 @@ pub(crate) mod events;
 mod fault_injection;
 pub(crate) mod live_view;
 pub(crate) mod member_changes;
+mod ownership;
 pub(crate) mod quorum;
 pub(crate) mod reachability;
 pub(crate) mod status_receiver;

@@ -1,5 +1,4 @@
-//! Tells the application whether this node is cut off from the rest of the cluster, and whether
-//! other members may have held its keys.
+//! Tells the application whether this node is cut off from the rest of the cluster.
 
 use super::node::Node;
 use super::status_receiver::StatusReceiver;
@@ -69,46 +68,6 @@ impl Node {
             self.shared.reachability.subscribe(),
             after_suspension,
         )
-    }
-
-    /// Returns a number that increases whenever other members may have taken over this node's keys,
-    /// or `None` while the node isn't [connected](Node::reachability).
-    ///
-    /// A pause or a partition can get a node declared dead without ever cutting it off, and it then
-    /// gets its keys back unaware that they may have changed. To avoid serving stale data, check the
-    /// epoch before each use of a cache, and discard anything that was cached in an earlier epoch.
-    /// Unlike an event, the new epoch is visible as soon as the node is connected again. If the
-    /// partition was brief, and either only blocked one direction or coincided with a metadata
-    /// update, the epoch may change a moment after the heal instead.
-    ///
-    /// The epoch errs on the safe side, so a false suspicion also changes it. It isn't a fencing
-    /// token, since each node counts for itself and two members can briefly own the same key.
-    ///
-    /// # Examples
-    ///
-    /// ```
-    /// # use phalanx_node as phalanx;
-    /// # async fn example(node: phalanx::Node) {
-    /// # let (mut cache, mut cached_in) = (std::collections::HashMap::<u32, String>::new(), 0);
-    /// let Some(epoch) = node.ownership_epoch() else {
-    ///     return println!("not connected, so the request is rejected");
-    /// };
-    /// if epoch != cached_in {
-    ///     cache.clear();
-    ///     cached_in = epoch;
-    /// }
-    /// # let _ = cached_in;
-    /// # }
-    /// # phalanx_node::doctest::with_node(example);
-    /// ```
-    #[doc(alias("declared_dead", "invalidate", "stale"))]
-    #[must_use]
-    pub fn ownership_epoch(&self) -> Option<u64> {
-        // Read the status first, so that the epoch is at least as recent.
-        (self.reachability() == Reachability::Connected).then(|| {
-            let core = self.shared.core();
-            self.shared.ownership.lock().get(&core)
-        })
     }
 }
 

@@ -5,7 +5,7 @@ pub(crate) mod barrier;
 pub(crate) mod command;
 pub(crate) mod connections;
 pub(crate) mod incidents;
-mod ownership;
+pub(crate) mod ownership;
 pub(crate) mod quorum;
 pub(crate) mod reachability;
 pub(crate) mod shared;

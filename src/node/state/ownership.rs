@@ -1,67 +1,212 @@
-//! Counts the occasions on which other members may have taken over this node's keys.
+//! Publishes what a node's handles need to tell whether another member may have served a key.
 //!
-//! A node never leaves its own live view, so it can only infer that it was missing from another
-//! member's. A member that has declared it dead only takes it back on seeing a newer record, which
-//! normally means that this node has refuted an accusation. Refuted suspicions count too, because
-//! the node can't tell whether its refutation arrived in time.
+//! A key can be served elsewhere in two ways. If this node's own view gave it away, [`Departures`]
+//! shows when it came back. If another member's view lacked this node, that member says so once the
+//! node is back in it, which starts a new *epoch* for all keys. So does any break in this node's own
+//! service, since the members that took over may not live to report it.
 //!
-//! The driver updates the epoch while the state machine is locked, so a handle that holds the same
-//! lock never sees a refutation or a new status without the epoch that goes with it.
+//! Nothing is tracked or sent until the application first asks. From then on, readers take no lock,
+//! and writers are serialised by the state machine's lock.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+
+use arc_swap::ArcSwapOption;
 
 use phalanx_common::Timestamp;
-use phalanx_gossip::member::MemberVersion;
-use phalanx_protocol::{Event, Membership};
+use phalanx_gossip::member::{Lifecycle, MemberId};
+use phalanx_gossip::swim::Member;
+use phalanx_gossip::wire::standing::Standing;
+use phalanx_protocol::{Departures, Event, LiveView, Membership, MembershipOutput, Reachability};
 
-/// How many failure timeouts a partition may take to heal without the node having been cut off.
-const BRIEF_PARTITION_TIMEOUTS: u32 = 2;
-
-#[derive(Debug)]
-pub(crate) struct OwnershipEpoch {
-    /// Every occasion other than a refutation, since the state machine counts those.
-    interruptions: u64,
-    version: MemberVersion,
-    /// When this node last issued a new record.
-    issued_at: Option<Timestamp>,
+#[derive(Debug, Default)]
+pub(crate) struct OwnershipPublisher {
+    latest: ArcSwapOption<Ownership>,
+    /// When the node will count as paused unless the driver runs again, in milliseconds.
+    paused_at: AtomicU64,
+    is_stopped: AtomicBool,
 }
 
-impl OwnershipEpoch {
-    pub(crate) fn new(core: &Membership) -> Self {
-        Self {
-            interruptions: 0,
-            version: core.local().version(),
-            issued_at: None,
+/// A consistent snapshot of the facts behind every key's tenure.
+#[derive(Clone, Debug)]
+pub(crate) struct Ownership {
+    pub(crate) epoch: u64,
+    pub(crate) view: Arc<LiveView>,
+    pub(crate) departures: Arc<Departures>,
+    service: Service,
+    /// The last view in which this node was serving.
+    served_view: Option<Arc<LiveView>>,
+}
+
+/// Whether the application may serve the keys that the view gives this node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Service {
+    Active,
+    CutOff,
+    /// The node isn't ready, or can't tell whether it is connected.
+    Idle,
+    /// The node has reconnected, but still misses members. It probably dropped them while it was
+    /// cut off, so they get until this time to refute before it takes over their keys.
+    Reconnecting(Timestamp),
+}
+
+impl OwnershipPublisher {
+    /// Starts tracking ownership, unless another thread got there first.
+    pub(crate) fn start(&self, core: &Membership, view: Arc<LiveView>, now: Timestamp) {
+        if self.is_started() {
+            return;
         }
+        let service = Service::Idle.next(core, now);
+        self.store_deadline(core);
+        self.latest.store(Some(Arc::new(Ownership {
+            epoch: 0,
+            served_view: (service == Service::Active).then(|| Arc::clone(&view)),
+            view,
+            departures: Arc::default(),
+            service,
+        })));
     }
 
-    pub(crate) fn update_from(&mut self, core: &Membership, now: Timestamp) {
-        let version = core.local().version();
-        if version != self.version {
-            // Other members treat a new generation as a death followed by a join.
-            self.interruptions += u64::from(version.generation != self.version.generation);
-            (self.version, self.issued_at) = (version, Some(now));
-        }
-    }
-
-    pub(crate) fn record(&mut self, now: Timestamp, core: &Membership, event: &Event) {
-        // A record issued during a partition, for example to publish metadata, revives this node
-        // without a further refutation. The only sign of the heal is then that the members it
-        // suspected or declared dead turn out to have been running.
-        let has_recent_record = self.issued_at.is_some_and(|at| {
-            now.saturating_since(at) / BRIEF_PARTITION_TIMEOUTS <= core.failure_timeout()
-        });
-        let is_interrupted = match event {
-            Event::Paused { .. } | Event::ReachabilityGained { .. } => true,
-            Event::MemberRefuted(_) => has_recent_record,
-            Event::MemberJoined(member) => {
-                let started_at = Timestamp::from_millis(member.generation().get());
-                has_recent_record && started_at + core.failure_timeout() <= now
-            }
-            _ => false,
+    /// Applies the last input's pending outputs, which led to `view`. Returns the members that have
+    /// entered the view after this node served without them.
+    pub(crate) fn update_from(
+        &self,
+        core: &Membership,
+        view: &Arc<LiveView>,
+        now: Timestamp,
+    ) -> Vec<MemberId> {
+        let Some(previous) = self.latest.load_full() else {
+            return Vec::new();
         };
-        self.interruptions += u64::from(is_interrupted);
+        let mut next = Ownership::clone(&previous);
+        next.view = Arc::clone(view);
+        next.service = previous.service.next(core, now);
+        if next.is_serving() {
+            next.epoch += u64::from(!previous.is_serving());
+            next.served_view = Some(Arc::clone(view));
+        }
+        for output in core.pending_outputs() {
+            next.epoch += u64::from(matches!(output, MembershipOutput::TakenOver));
+            if let Some(member) = departed_member(output) {
+                Arc::make_mut(&mut next.departures).record(member, &previous.view);
+            }
+        }
+        if next.is_same_as(&previous) {
+            return Vec::new();
+        }
+        self.latest.store(Some(Arc::new(next)));
+        previous.members_to_notify(core, view)
     }
 
-    pub(crate) fn get(&self, core: &Membership) -> u64 {
-        self.interruptions + core.swim().stats().refutations
+    /// Notes the driver's next wakeup. This must follow [`Self::update_from`], or a reader could
+    /// combine the new deadline with a snapshot from before a pause.
+    pub(crate) fn extend_deadline(&self, core: &Membership) {
+        if self.is_started() {
+            self.store_deadline(core);
+        }
+    }
+
+    fn store_deadline(&self, core: &Membership) {
+        let paused_at = core.paused_at().map_or(u64::MAX, Timestamp::as_millis);
+        self.paused_at.store(paused_at, Ordering::Release);
+    }
+
+    pub(crate) fn stop(&self) {
+        self.is_stopped.store(true, Ordering::Release);
+    }
+
+    pub(crate) fn is_started(&self) -> bool {
+        self.latest.load().is_some()
+    }
+
+    /// Calls `read` with the latest snapshot, if the node may serve at `now`.
+    pub(crate) fn read<T>(&self, now: Timestamp, read: impl FnOnce(&Ownership) -> T) -> Option<T> {
+        let is_paused = now.as_millis() >= self.paused_at.load(Ordering::Acquire);
+        if is_paused || self.is_stopped.load(Ordering::Acquire) {
+            return None;
+        }
+        let latest = self.latest.load();
+        latest.as_deref().filter(|it| it.is_serving()).map(read)
+    }
+}
+
+impl Ownership {
+    fn is_serving(&self) -> bool {
+        self.service == Service::Active
+    }
+
+    fn is_same_as(&self, other: &Self) -> bool {
+        (self.epoch, self.service) == (other.epoch, other.service)
+            && Arc::ptr_eq(&self.view, &other.view)
+            && Arc::ptr_eq(&self.departures, &other.departures)
+    }
+
+    /// Returns the members that `view` adds, and that this node was last serving without.
+    fn members_to_notify(&self, core: &Membership, view: &LiveView) -> Vec<MemberId> {
+        let Some(served_view) = &self.served_view else {
+            return Vec::new();
+        };
+        let changed = core.pending_outputs().filter_map(changed_member);
+        let mut ids: Vec<_> = changed
+            .filter(|id| {
+                // A restart can change a member's role, and so which keys it is eligible for.
+                let generation = |view: &LiveView| view.get(id).map(|it| it.generation());
+                let current = generation(view);
+                current.is_some()
+                    && current != generation(&self.view)
+                    && current != generation(served_view)
+            })
+            .cloned()
+            .collect();
+        ids.sort_unstable();
+        ids.dedup();
+        ids
+    }
+}
+
+impl Service {
+    fn next(self, core: &Membership, now: Timestamp) -> Self {
+        let is_missing_members = core.swim().standing() != Standing::Settled;
+        match (core.reachability(now), self) {
+            (Reachability::CutOff, _) => Self::CutOff,
+            (Reachability::Connected, Self::CutOff) if is_missing_members => {
+                Self::Reconnecting(now + core.swim().shortest_suspicion().unwrap_or_default())
+            }
+            (_, Self::Reconnecting(until)) if is_missing_members && now < until => self,
+            (Reachability::Connected, _) if core.discovery().is_ready() => Self::Active,
+            _ => Self::Idle,
+        }
+    }
+}
+
+/// Returns the member that an output reports as dead, draining or departed.
+fn departed_member(output: &MembershipOutput) -> Option<&Member> {
+    let MembershipOutput::Event(event) = output else {
+        return None;
+    };
+    match event {
+        Event::MemberDied { member, .. } | Event::MemberLeft(member) => Some(member),
+        Event::MemberJoined(member)
+        | Event::MemberRefuted(member)
+        | Event::MemberUpdated(member) => {
+            Some(member).filter(|it| it.record().lifecycle != Lifecycle::Active)
+        }
+        _ => None,
+    }
+}
+
+/// Returns the member whose entry in the live view may have changed.
+pub(super) fn changed_member(output: &MembershipOutput) -> Option<&MemberId> {
+    let (MembershipOutput::Event(event) | MembershipOutput::SuppressedEvent(event)) = output else {
+        return None;
+    };
+    match event {
+        Event::MemberDied { member, .. }
+        | Event::MemberJoined(member)
+        | Event::MemberLeft(member)
+        | Event::MemberRefuted(member)
+        | Event::MemberUpdated(member) => Some(member.id()),
+        Event::MemberForgotten(id) | Event::MetadataChanged { id, .. } => Some(id),
+        _ => None,
     }
 }

@@ -94,6 +94,9 @@ pub enum MembershipOutput {
     /// Sign the encoded identity claims with the certificate's private key, and pass the result to
     /// [`crate::Membership::handle_signed`].
     SignIdentity(Vec<u8>),
+    /// A member has reported serving without this node, so anything that the application has cached
+    /// may be stale. See [`crate::Membership::notify_of_takeover`].
+    TakenOver,
     /// Send a datagram, which is guaranteed to fit within the configured size limit.
     Transmit {
         /// The recipient's address, taken from its record.

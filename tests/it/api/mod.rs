@@ -26,3 +26,4 @@ mod serialization;
 mod sharding;
 #[cfg(unix)]
 mod shutdown;
+mod stale_caches;

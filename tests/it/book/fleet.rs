@@ -1,14 +1,15 @@
 //! Runs the fleet guide's example as real processes, and scales and freezes it.
 
+use std::fmt::Display;
 use std::io::{Read, Write};
-use std::net::TcpStream;
+use std::net::{SocketAddr, TcpStream};
 use std::thread;
 use std::time::Duration;
 
 use phalanx_test_support::isolated_command;
 use tempfile::TempDir;
 
-use crate::cli::fixture::{phalanx, run};
+use crate::cli::fixture::{phalanx, request, run};
 use crate::support::{ChildProcess, cargo, free_ports, wait_until};
 
 /// Thirty unoptimised TLS nodes can take a while on a small machine.
@@ -77,7 +78,7 @@ impl Fleet {
     fn wait_until_settled(&self) {
         let prefix = format!("connected, {} workers, shards ", self.workers.len());
         wait_until("the workers agree", TIMEOUT, || {
-            let lines: Vec<_> = self.workers.iter().map(last_line).collect();
+            let lines: Vec<_> = self.workers.iter().map(describe).collect();
             let lists = lines.iter().map(|line| line.strip_prefix(&prefix));
             let lists: Option<Vec<_>> = lists.collect();
             let lists = lists.ok_or_else(|| lines.join("\n"))?.concat();
@@ -94,13 +95,17 @@ fn output(worker: &ChildProcess) -> String {
     String::from_utf8(worker.stdout()).unwrap()
 }
 
-fn last_line(worker: &ChildProcess) -> String {
-    output(worker).lines().last().unwrap_or_default().to_owned()
+/// Returns a worker's status and shards, or nothing if it isn't listening yet.
+fn describe(worker: &ChildProcess) -> String {
+    if !output(worker).contains('\n') {
+        return String::new();
+    }
+    receive(send(worker, "GET", "", "")).unwrap_or_default()
 }
 
 fn wait_until_cut_off(worker: &ChildProcess) {
     wait_until("the worker is alone", TIMEOUT, || {
-        let line = last_line(worker);
+        let line = describe(worker);
         let is_idle = line == "cut off, 1 workers, shards {}";
         is_idle.then_some(()).ok_or(line)
     });
@@ -114,7 +119,7 @@ fn address(worker: &ChildProcess, label: &str) -> String {
 }
 
 /// Sends a request for `key`. The kernel accepts it even if the worker is frozen.
-fn send(worker: &ChildProcess, method: &str, key: usize, body: &str) -> TcpStream {
+fn send(worker: &ChildProcess, method: &str, key: impl Display, body: &str) -> TcpStream {
     let mut stream = TcpStream::connect(address(worker, "keys")).unwrap();
     stream.set_read_timeout(Some(TIMEOUT)).unwrap();
     let length = body.len();
@@ -165,7 +170,7 @@ fn frozen_worker_serves_no_stale_value() {
         assert!(values.iter().all(|value| value == "new"), "{values:?}");
         reads = send_reads();
         let is_serving = values.len() == keys.len();
-        is_serving.then_some(()).ok_or_else(|| last_line(frozen))
+        is_serving.then_some(()).ok_or_else(|| describe(frozen))
     });
 }
 
@@ -198,7 +203,10 @@ fn scaling_cuts_off_no_worker() {
     fleet.grow_to(30);
     fleet.shrink_with("KILL");
     for worker in &fleet.workers {
-        assert!(!output(worker).contains("cut off"), "{}", output(worker));
+        let admin: SocketAddr = address(worker, "management port").parse().unwrap();
+        let (_, events) = request(admin.port(), "GET", "/events/recent").unwrap();
+        assert!(events.contains("ReachabilityGained"), "{events}");
+        assert!(!events.contains("ReachabilityLost"), "{events}");
     }
 }
 

@@ -5,3 +5,4 @@ pub(super) mod dissemination;
 pub(super) mod leave;
 pub(super) mod queue;
 pub(super) mod sync;
+pub(super) mod takeover;

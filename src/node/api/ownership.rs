@@ -1,0 +1,126 @@
+//! Tells the application whether it may serve a key, and whether another member may have done so.
+
+use super::node::Node;
+use crate::state::ownership::Ownership;
+use phalanx_protocol::LiveMember;
+
+impl Node {
+    /// Returns a number that changes whenever this node knows that another member may have served
+    /// `key`, or `None` unless the node is [ready](Node::ready), [connected](Node::reachability)
+    /// and the key's [owner](phalanx_protocol::LiveView::owner).
+    ///
+    /// Take the tenure before loading a value, store the two together, and only use the value while
+    /// the tenure is unchanged. A key's tenure increases when the key comes back from another
+    /// member, and all tenures increase with the [ownership epoch](Node::ownership_epoch).
+    ///
+    /// Members that call this method tell a joining or returning member that they have been serving
+    /// without it. A member that serves across a partition and then dies tells nobody, so **cached
+    /// values also need a lifetime**. A tenure isn't a fencing token either, since each node counts
+    /// for itself and two members can briefly own the same key.
+    ///
+    /// After a cut-off, the result stays `None` for up to a few seconds more, while the members that
+    /// the node dropped in the meantime come back.
+    ///
+    /// This is cheap enough to call for every request. Only the first call takes a lock, and the
+    /// result is correct even if the node has yet to notice that its process was paused.
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// # use phalanx_node as phalanx;
+    /// # async fn example(node: phalanx::Node) {
+    /// # let cache = std::collections::HashMap::<&str, (u64, String)>::new();
+    /// let Some(tenure) = node.tenure("user/17") else {
+    ///     return println!("this node must not serve the key");
+    /// };
+    /// let hit = cache.get("user/17").filter(|(cached_in, _)| *cached_in == tenure);
+    /// # let _ = hit;
+    /// # }
+    /// # phalanx_node::doctest::with_node(example);
+    /// ```
+    #[doc(alias("cache", "invalidate", "stale"))]
+    #[must_use]
+    pub fn tenure(&self, key: impl AsRef<[u8]>) -> Option<u64> {
+        self.tenure_among(key, |_| true)
+    }
+
+    /// Like [`Node::tenure`], for keys that are divided among the members that `keep` accepts.
+    ///
+    /// `keep` must give the same answer for as long as a member runs, so filter on its role or on
+    /// metadata that it starts with and never changes.
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// # mod phalanx { pub use {phalanx_gossip::member as members, phalanx_node::*}; }
+    /// # async fn example(node: phalanx::Node) {
+    /// use phalanx::members::Role;
+    ///
+    /// let tenure = node.tenure_among("user/17", |member| member.role() == Role::Gateway);
+    /// # let _ = tenure;
+    /// # }
+    /// # phalanx_node::doctest::with_node(example);
+    /// ```
+    #[must_use]
+    pub fn tenure_among(
+        &self,
+        key: impl AsRef<[u8]>,
+        keep: impl FnMut(&LiveMember) -> bool,
+    ) -> Option<u64> {
+        self.read_ownership(|it| {
+            let departures = &it.departures;
+            // Neither term ever decreases, so the sum changes whenever one of them does.
+            Some(it.epoch + departures.last_return(&it.view, self.id(), key.as_ref(), keep)?)
+        })?
+    }
+
+    /// Returns a number that increases whenever this node knows that other members may have served
+    /// without it, or `None` unless the node is [ready](Node::ready) and
+    /// [connected](Node::reachability).
+    ///
+    /// The epoch changes after this node was paused or cut off, and when a member reports having
+    /// served without it, which it does a moment after a join, a heal or a merge. Only members that
+    /// have called this method or [`Node::tenure`] report that, so call it before every write as
+    /// well as every read.
+    ///
+    /// The epoch ignores keys that move as other members come and go, so a sharded cache should use
+    /// [`Node::tenure`], whose costs and limits also apply here.
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// # use phalanx_node as phalanx;
+    /// # async fn example(node: phalanx::Node) {
+    /// # let (mut cache, mut cached_in) = (std::collections::HashMap::<u32, String>::new(), 0);
+    /// let Some(epoch) = node.ownership_epoch() else {
+    ///     return println!("not connected, so the request is rejected");
+    /// };
+    /// if epoch != cached_in {
+    ///     cache.clear();
+    ///     cached_in = epoch;
+    /// }
+    /// # let _ = cached_in;
+    /// # }
+    /// # phalanx_node::doctest::with_node(example);
+    /// ```
+    #[doc(alias = "declared_dead")]
+    #[must_use]
+    pub fn ownership_epoch(&self) -> Option<u64> {
+        self.read_ownership(|it| it.epoch)
+    }
+
+    fn read_ownership<T>(&self, read: impl FnOnce(&Ownership) -> T) -> Option<T> {
+        let shared = &self.shared;
+        if !shared.ownership.is_started() {
+            let core = shared.core();
+            shared
+                .ownership
+                .start(&core, self.live(), shared.clock.now());
+        }
+        let (wall_time, now) = (shared.clock.wall(), shared.clock.now());
+        if shared.suspension.shows_gap(now, wall_time) {
+            return None;
+        }
+        shared.ownership.read(now, read)
+    }
+}
