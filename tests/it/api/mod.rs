@@ -19,6 +19,7 @@ mod live_view;
 mod membership_only;
 mod messaging;
 mod metrics;
+mod notifier;
 mod ownership;
 pub(crate) mod revocation;
 mod rolling_restart;
