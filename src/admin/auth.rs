@@ -10,7 +10,7 @@
 //! Access is denied by default. The exception is a server on loopback with no token configured,
 //! which accepts anonymous clients. Even then, metrics require a client certificate if
 //! `management.server.ssl.trustCertificate` is set, and on Linux only root and the node's own user
-//! may change the node.
+//! may change the node or read metadata values.
 //!
 //! Loopback alone isn't enough protection, because any web page open in a local browser can send
 //! requests to it. The server therefore rejects cross-origin requests. It also rejects unknown host
@@ -43,6 +43,8 @@ pub const PROBE_PATHS: [&str; 4] = ["/startup", "/ready", "/connected", "/health
 pub const REFUSED_SOCKET: HeaderName = HeaderName::from_static("phalanx-refused-socket");
 const CERT_CHECK_PATH: &str = "/certificates/check";
 const DASHBOARD_PATH: &str = "/";
+/// The paths whose responses contain metadata values. A node's settings include its own.
+const PRIVATE_PATHS: [&str; 2] = ["/config", "/metadata"];
 pub(super) const METRICS_PATH: &str = "/metrics";
 
 /// Authorizes requests by token, client certificate, `Host` and `Origin`.
@@ -114,11 +116,11 @@ pub(super) enum DenyReason {
     ForeignHost,
     /// The request came from a page on another origin.
     ForeignOrigin,
-    /// Another local user tried to change the node.
+    /// Another local user tried to change the node or read metadata values.
     ForeignUser,
     /// The request lacks a valid token or, for metrics, a client certificate.
     NoToken,
-    /// The request would change the node, and its user couldn't be determined.
+    /// The request needs a privileged user, and its user couldn't be determined.
     UnknownUser,
 }
 
@@ -165,8 +167,8 @@ impl Authorizer {
     ///
     /// A lookup blocks for as long as it takes to read the system's socket tables. Letting other
     /// tasks run in between keeps a flood of refused requests from stalling the health checks.
-    pub(super) async fn wait_for_turn(&self, method: &Method) {
-        if !method.is_safe() && !self.has_token() {
+    pub(super) async fn wait_for_turn(&self, method: &Method, uri: &Uri) {
+        if needs_privilege(method, uri.path()) && !self.has_token() {
             let _turn = self.lookup_turn.lock().await;
             yield_now().await;
         }
@@ -180,7 +182,7 @@ impl Authorizer {
         headers: &HeaderMap,
     ) -> Result<(), DenyReason> {
         let path = uri.path();
-        let is_read = *method == Method::GET || *method == Method::HEAD;
+        let is_read = is_read(method);
         if PROBE_PATHS.contains(&path) && is_read {
             return Ok(());
         }
@@ -225,8 +227,7 @@ impl Authorizer {
         if !self.policy.anonymous_api {
             return Err(DenyReason::NoToken);
         }
-        // Checking a certificate changes nothing, and only uses POST because it needs a body.
-        if is_read || path == CERT_CHECK_PATH || cfg!(not(target_os = "linux")) {
+        if !needs_privilege(method, path) || cfg!(not(target_os = "linux")) {
             return Ok(());
         }
         match client.socket.as_ref().map(AcceptedSocket::client_user) {
@@ -259,6 +260,16 @@ impl Authorizer {
     }
 }
 
+fn is_read(method: &Method) -> bool {
+    *method == Method::GET || *method == Method::HEAD
+}
+
+/// Returns whether a server without a token reserves a request for root and the node's own user.
+fn needs_privilege(method: &Method, path: &str) -> bool {
+    // Checking a certificate changes nothing, and only uses POST because it needs a body.
+    PRIVATE_PATHS.contains(&path) || !(is_read(method) || path == CERT_CHECK_PATH)
+}
+
 /// Returns whether the request carries the token. Compares MACs rather than the tokens themselves,
 /// so that the check runs in constant time.
 fn has_bearer_token(token: &Token, headers: &HeaderMap) -> bool {
@@ -280,6 +291,12 @@ impl DenyReason {
         Self::NoToken,
         Self::UnknownUser,
     ];
+
+    /// Returns whether the denial is part of normal use, and so isn't worth logging or counting.
+    /// The dashboard and `phalanx members` ask for metadata whichever user runs them.
+    pub(super) fn is_routine(self, method: &Method) -> bool {
+        matches!(self, Self::ForeignUser | Self::UnknownUser) && is_read(method)
+    }
 
     /// Returns the HTTP status, the metric label and the explanation sent to the client.
     pub(super) const fn details(self) -> (StatusCode, &'static str, ClientHandshakeFailure) {
@@ -305,7 +322,8 @@ impl DenyReason {
                 StatusCode::FORBIDDEN,
                 "foreign_user",
                 ClientHandshakeFailure {
-                    cause: "only root and the node's own user may change this node",
+                    cause: "only root and the node's own user may change this node or read its \
+                        metadata and settings",
                     remedy: "connect directly as one of them, or configure \
                         management.server.token and send it",
                 },
@@ -505,20 +523,25 @@ mod tests {
 
     #[cfg(target_os = "linux")]
     #[test]
-    fn unidentified_user_can_only_read() {
+    fn unidentified_user_can_only_read_public_paths() {
         let policy = AccessPolicy::new(&AdminConfig::default(), None, None);
         let authorizer = Authorizer::new(None, policy, [], false);
-        let uri = Uri::from_static("/metadata/role");
-        let decide = |method| {
-            authorizer.authorize(&HttpClientInfo::default(), &method, &uri, &HeaderMap::new())
+        let decide = |method, uri| {
+            let (client, uri) = (HttpClientInfo::default(), Uri::from_static(uri));
+            authorizer.authorize(&client, &method, &uri, &HeaderMap::new())
         };
-        assert_eq!(decide(Method::GET), Ok(()));
-        for method in [Method::DELETE, Method::PATCH, Method::POST, Method::PUT] {
-            assert_eq!(decide(method), Err(DenyReason::UnknownUser));
+        let denied = Err(DenyReason::UnknownUser);
+        for uri in ["/members", "/topology", "/events", "/metrics", "/health"] {
+            assert_eq!(decide(Method::GET, uri), Ok(()));
         }
-        let (client, uri) = (HttpClientInfo::default(), Uri::from_static(CERT_CHECK_PATH));
-        let checked = authorizer.authorize(&client, &Method::POST, &uri, &HeaderMap::new());
-        assert_eq!(checked, Ok(()));
+        for uri in ["/config", "/metadata?member=1", "http://[::1]/metadata"] {
+            assert_eq!(decide(Method::GET, uri), denied);
+            assert_eq!(decide(Method::HEAD, uri), denied);
+        }
+        for method in [Method::DELETE, Method::PATCH, Method::POST, Method::PUT] {
+            assert_eq!(decide(method, "/metadata/role"), denied);
+        }
+        assert_eq!(decide(Method::POST, CERT_CHECK_PATH), Ok(()));
     }
 
     #[tokio::test]
@@ -526,14 +549,17 @@ mod tests {
         let policy = AccessPolicy::new(&AdminConfig::default(), None, None);
         let authorizer = std::sync::Arc::new(Authorizer::new(None, policy, [], false));
         let mut requests = tokio::task::JoinSet::new();
-        for method in [vec![Method::POST; 20], vec![Method::GET]].concat() {
+        let lookups = [(Method::POST, "/leave"), (Method::GET, "/metadata")];
+        let lookups = lookups.into_iter().cycle().take(20);
+        for (method, path) in lookups.chain([(Method::GET, "/health")]) {
             let authorizer = std::sync::Arc::clone(&authorizer);
             requests.spawn(async move {
-                authorizer.wait_for_turn(&method).await;
-                method
+                let uri = Uri::from_static(path);
+                authorizer.wait_for_turn(&method, &uri).await;
+                path
             });
         }
-        assert_eq!(requests.join_all().await[0], Method::GET);
+        assert_eq!(requests.join_all().await[0], "/health");
     }
 
     #[tokio::test]

@@ -19,7 +19,7 @@ const METRICS: &[MetricDefinition<AdminState>] = &[
     counter_vec(
         "phalanx_management_denied_total",
         &["reason"],
-        "Requests refused by the management port.",
+        "Requests refused by the management port, except for reads that the local user may not make.",
         |context, emit| {
             for (_, reason, fault) in DenyReason::ALL.map(DenyReason::details) {
                 emit(&[reason], context.rejections.count_of(fault.cause) as f64);

@@ -38,8 +38,8 @@ use crate::tls::ClientCertWatch;
 /// How often an idle stream sends a keep-alive comment.
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(15);
 
-/// Query parameters for resuming a stream. If they can't be parsed, the stream starts with a
-/// snapshot.
+/// Query parameters for continuing from an earlier response. They are ignored if they can't be
+/// parsed.
 #[derive(Debug, Default, Deserialize)]
 pub(super) struct EventResumeParams {
     /// The id of the last event the client received. The `Last-Event-ID` header, which browsers
@@ -48,12 +48,18 @@ pub(super) struct EventResumeParams {
 }
 
 /// Responds with a [`RecentEventsView`](crate::RecentEventsView).
-pub(super) async fn recent(State(context): State<Arc<AdminState>>) -> Response {
+pub(super) async fn recent(
+    State(context): State<Arc<AdminState>>,
+    params: Result<Query<EventResumeParams>, QueryRejection>,
+) -> Response {
     let event_log = &context.event_log;
-    let entries = event_log.all();
-    let last = entries
-        .last()
-        .map_or_else(|| event_log.last(), |entry| entry.seq);
+    let Query(params) = params.unwrap_or_default();
+    let after = params.after.and_then(|id| event_log.parse_id(&id));
+    let after = after.unwrap_or_default();
+    // Read this first, or an event that arrives in between would count as delivered.
+    let newest = event_log.last();
+    let entries = event_log.all_after(after);
+    let last = entries.last().map_or(newest, |entry| entry.seq);
     let start = format!(r#"{{"last":"{}","events":["#, event_log.id(last));
     let events = entries.into_iter().map(|entry| entry.json.clone());
     json_list(start, events, "]}")

@@ -128,21 +128,24 @@ async fn warn_if_cut_off(target: &ClientArgs) {
 }
 
 /// Fetches the metadata that matches `--metadata`, retaining only the id and the part that `keep`
-/// returns.
+/// returns. A user who may not read metadata gets none, unless the filter depends on it.
 async fn matching_metadata<T>(
     args: &MembersArgs,
     keep: impl Fn(MetadataView) -> (String, T),
 ) -> Result<BTreeMap<String, T>, ClientError> {
     let mut kept = BTreeMap::new();
-    client::for_each_metadata(&args.target.admin, None, |view| {
+    let fetched = client::for_each_metadata(&args.target.admin, None, |view| {
         let has_entry = |(key, value): &(String, String)| view.values.get(key) == Some(value);
         if args.metadata.iter().all(has_entry) {
             let (id, part) = keep(view);
             kept.insert(id, part);
         }
     })
-    .await?;
-    Ok(kept)
+    .await;
+    match fetched {
+        Err(error) if !(error.is_forbidden() && args.metadata.is_empty()) => Err(error),
+        _ => Ok(kept),
+    }
 }
 
 /// Fetches the topology, waiting briefly if the node doesn't know its quorum status yet.

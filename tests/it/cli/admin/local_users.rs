@@ -1,5 +1,6 @@
-//! Tests which local users can change a node that has no management token.
+//! Tests which local users can change a node that has no management token, or read its metadata.
 
+use std::fs;
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpListener;
 use std::process::Command;
@@ -51,10 +52,11 @@ fn only_root_and_own_user_can_change_node() {
     for uid in [OWNER, ROOT] {
         assert_eq!(call(uid, "metadata set role a"), Ok(()));
     }
-    for words in ["members", "metadata", "events", "doctor"] {
+    for words in ["members", "events", "doctor"] {
         assert_eq!(call(OTHER, words), Ok(()));
     }
     for words in [
+        "metadata",
         "metadata set role b",
         "metadata remove role",
         "forget 1",
@@ -68,6 +70,9 @@ fn only_root_and_own_user_can_change_node() {
         );
         assert!(error.contains(&command), "{error}");
     }
+
+    let error = call(OTHER, "members --metadata role=a").unwrap_err();
+    assert!(error.contains("run: sudo "), "{error}");
 
     // The suggested command must work without our environment.
     let given = format!("metadata --admin={} set role c", fixture.admin_url(0));
@@ -89,6 +94,64 @@ fn only_root_and_own_user_can_change_node() {
 
     assert_eq!(call(OWNER, "leave"), Ok(()));
     assert_eq!(broker.wait(TIMEOUT).code(), Some(0));
+}
+
+#[test]
+#[ignore = "needs root; run by `.ci/run root`"]
+fn other_users_see_no_metadata_values() {
+    const VALUE: &str = "hunter2";
+    if !require("setpriv") || !require("curl") {
+        return;
+    }
+    if run(&mut as_user(OTHER, "true")).0 != Some(0) {
+        return skip("the permission to switch users");
+    }
+    let fixture = BrokerFixture::new(1);
+    let config = fixture.directory().join("broker.yaml");
+    let write_config = |metadata: &str| {
+        fs::write(
+            &config,
+            format!("zeebe.broker.cluster.metadata: {metadata}"),
+        )
+        .unwrap();
+    };
+    write_config(&format!("dsn={VALUE}"));
+    let mut command = phalanx(&fixture.variables(0, &BrokerSecurity::Plain, &[]));
+    command.args(["broker", "--config"]).arg(&config);
+    let broker = ChildProcess::spawn("broker", &mut command, fixture.directory());
+    let get = |uid, path: &str| {
+        let mut curl = as_user(uid, "curl");
+        let url = fixture.admin_url(0) + path;
+        // The limit ends the event stream.
+        run(curl.args(["--silent", "--max-time", "2", &url])).1
+    };
+    wait_until("root can read the value", TIMEOUT, || {
+        let body = get(ROOT, "/metadata");
+        body.contains(VALUE).then_some(()).ok_or(body)
+    });
+    assert!(get(ROOT, "/config").contains(VALUE));
+
+    // The error about this list quotes it.
+    write_config(&format!("dsn={VALUE} role=api"));
+    broker.signal("HUP");
+    broker.wait_for_stderr(VALUE);
+    assert!(get(OTHER, "/problems").contains("broker.yaml:1"));
+
+    let document: serde_json::Value = serde_json::from_str(&get(OTHER, "/openapi.json")).unwrap();
+    for path in document["paths"].as_object().unwrap().keys() {
+        let body = get(OTHER, path);
+        assert!(!body.contains(VALUE), "{path}: {body}");
+    }
+    for format in ["human", "json"] {
+        let mut members = as_user(OTHER, PHALANX);
+        members.args(["members", "-o", format, "--admin", &fixture.admin_url(0)]);
+        let (code, out, err) = run(&mut members);
+        assert_eq!(code, Some(0), "{err}");
+        assert!(out.contains("alive") && !out.contains(VALUE), "{out}");
+    }
+    let metrics = get(OTHER, "/metrics");
+    let uncounted = r#"phalanx_management_denied_total{reason="foreign_user"} 0"#;
+    assert!(metrics.contains(uncounted), "{metrics}");
 }
 
 /// Through a proxy or tunnel, the node refuses a socket that isn't the command's own.
