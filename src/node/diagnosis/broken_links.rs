@@ -11,7 +11,7 @@ pub(super) fn broken_links(facts: &Facts) -> Option<Problem> {
     }
     Problem::about(
         ProblemCode::LinkBroken,
-        facts.broken_links.iter().cloned(),
+        facts.without_expired(&facts.broken_links),
         |names| format!("this node cannot reach live {names} directly, so calls there will fail"),
         BROKEN_LINK_REMEDY,
     )
