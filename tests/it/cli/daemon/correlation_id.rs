@@ -252,6 +252,28 @@ fn correlation_ids(broker: &BrokerProcess, code: &str) -> BTreeSet<String> {
         .collect()
 }
 
+/// Rate limits and the log level both keep refusals out of the log.
+#[test]
+fn refusals_only_list_ids_that_were_logged() {
+    for (filter, is_logged) in [("info", true), ("error", false)] {
+        let fixture = BrokerFixture::new(2);
+        let mut variables = fixture.variables(0, &fixture.certificates()[0], &[]);
+        variables.push(("PHALANX_LOG", filter.to_owned()));
+        let member = fixture.start_with_env(0, &variables);
+        wait_until("the member is up", TIMEOUT, || member.get("/members"));
+        for _ in 0..12 {
+            fixture.start_with(1, &BrokerSecurity::Plain, &[0]).wait();
+        }
+        member.wait_for_refusals("SecurityMismatch", 12);
+        let refusals = member.get("/refusals").unwrap();
+        let id = refusals[0]["last_correlation"].as_str();
+        assert_eq!(id.is_some(), is_logged, "{refusals}");
+        if let Some(id) = id {
+            member.process.wait_for_stderr(id);
+        }
+    }
+}
+
 /// Parses the JSON log, ignoring an incomplete last line.
 fn lines(broker: &BrokerProcess) -> Vec<Value> {
     let log = broker.process.stderr();

@@ -84,7 +84,7 @@ fn joiner_refused_by_alert_exits_with_remedy_and_correlation_id() {
                 "the final error should contain {words:?}: {log}"
             );
         }
-        let (_, id) = last.split_once("search the peer's log for ").expect(last);
+        let (_, id) = last.split_once("this one is ").expect(last);
         wait_for_log_line(&contact, &[&id[..8], exact_reason]);
     }
 }
