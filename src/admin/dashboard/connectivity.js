@@ -4,7 +4,7 @@ const MANY = 16;
 const DOCTOR_TIMEOUT = 35_000;
 const SEEN = { alive: ["sees", "●", ""], suspect: ["hears", "?", " as suspect"], dead: ["holds-dead", "✕", " as dead"], left: ["saw-leave", "–", " as left"] };
 
-// The last test: null, `{ isRunning }`, `{ at, error }` or `{ at, pairs, members, changed }`.
+// The last test: null, `{ isRunning }`, `{ at, error }` or `{ at, pairs, members, lastEvent, changed }`.
 let pairTest = null;
 
 const isLive = ({ state }) => state === "alive" || state === "suspect";
@@ -12,21 +12,23 @@ const pairKey = (from, to) => JSON.stringify([from, to]);
 // Maps each live member to its generation.
 const livesOf = (members) => new Map(members.filter(isLive).map(({ id, generation }) => [id, generation]));
 
-async function testPairs() {
+async function testPairs({ lastEvent }) {
   const pairs = await getJson("doctor", DOCTOR_TIMEOUT);
-  const { members } = await getJson("topology");
-  return { at: nodeClock.at, pairs, members, changed: new Set() };
+  const [{ members }, { last }] = await Promise.all([getJson("topology"), getJson(eventsAfter(lastEvent))]);
+  return { at: nodeClock.at, pairs, members, lastEvent: last, changed: new Set() };
 }
 
-// A member stays marked until the next test, since it may die and come back with the same generation.
-const markChanged = (id) => pairTest?.changed?.add(id);
-
-// Marks the members that have joined, restarted, died or left since the test.
-function markChangedMembers({ members }) {
+// Marks the members that have joined, restarted, died or left since the test. A member stays marked until the next
+// test, since it may die and come back with the same generation.
+function markChangedMembers({ topology, events }) {
   if (!pairTest?.members) return;
-  const [before, after] = [pairTest.members, members].map(livesOf);
+  const [before, after] = [pairTest.members, topology.members].map(livesOf);
   for (const id of [...before.keys(), ...after.keys()]) {
-    if (before.get(id) !== after.get(id)) markChanged(id);
+    if (before.get(id) !== after.get(id)) pairTest.changed.add(id);
+  }
+  // Polls can miss a death, especially in a hidden tab.
+  for (const { id, kind, member } of events) {
+    if (kind === "MemberDied" && isAfter(id, pairTest.lastEvent)) pairTest.changed.add(member);
   }
 }
 
@@ -40,17 +42,27 @@ function describeFailure({ from, to, tested, refused, code, meaning, detail }) {
   return `${what}: ${code}: ${meaning}${extra}`;
 }
 
+// Returns each tested pair's verdict, as `{ from, to, failure }`. The matrix and the count both use these, so they agree.
+function verdicts(results) {
+  const tested = results.filter(({ tested }) => tested);
+  const found = new Map(tested.map((pair) => {
+    const failure = pair.ok ? null : [...(pair.refused ? ["refuses", "⊘"] : ["fails", "!"]), describeFailure(pair)];
+    return [pairKey(pair.from, pair.to), { from: pair.from, to: pair.to, failure }];
+  }));
+  // A member that is refused still trusts its peer, so its own result doesn't show that it can't connect.
+  for (const pair of tested.filter(({ refused }) => refused)) {
+    found.set(pairKey(pair.to, pair.from), { from: pair.to, to: pair.from, failure: ["fails", "!", describeFailure(pair)] });
+  }
+  return found;
+}
+
 // Returns a function that describes how one member sees another as [class, sign, text]. Bad news takes precedence.
 function pairStates({ suspicions }, results) {
   const accused = new Map(suspicions.map(({ member, by }) => [member, new Set(by)]));
-  const tested = new Map(results.filter(({ tested }) => tested).map((pair) => [pairKey(pair.from, pair.to), pair]));
+  const tested = verdicts(results);
   return (from, to) => {
     const pair = tested.get(pairKey(from.id, to.id));
-    const reverse = tested.get(pairKey(to.id, from.id));
-    // A member that is refused still trusts its peer, so its own result doesn't show that it can't connect.
-    if (reverse?.refused) return ["fails", "!", describeFailure(reverse)];
-    if (pair?.refused) return ["refuses", "⊘", describeFailure(pair)];
-    if (pair && !pair.ok) return ["fails", "!", describeFailure(pair)];
+    if (pair?.failure) return pair.failure;
     if (accused.get(to.id)?.has(from.id)) return ["suspects", "?", `${from.id} suspects ${to.id}`];
     if (from.self && !(pair && to.state === "alive")) {
       const [kind, mark, as] = SEEN[to.state];
@@ -83,7 +95,7 @@ function describeTest() {
 // Describes the test as it ran, regardless of what has happened since.
 function describeResults({ members, pairs }, at) {
   const live = livesOf(members);
-  const tested = pairs.filter(({ tested }) => tested);
+  const tested = [...verdicts(pairs).values()];
   if (!tested.length) return `No pairs were tested at ${at}${live.size < 2 ? ", since this node knew no other live members" : ""}.`;
   const untested = live.size * (live.size - 1) - tested.filter(({ from, to }) => live.has(from) && live.has(to)).length;
   const caveat = untested ? ` ${plural(untested, "other pair was", "other pairs were")} not tested.` : "";
@@ -91,7 +103,7 @@ function describeResults({ members, pairs }, at) {
 }
 
 function countResults(members, tested) {
-  const failed = tested.filter(({ ok }) => !ok).length;
+  const failed = tested.filter(({ failure }) => failure).length;
   if (failed) return `${failed} of ${plural(tested.length, "pair")} failed`;
   const troubled = new Set(members.filter(({ state }) => state === "suspect" || state === "dead").map(({ id }) => id));
   if (!troubled.size) return `All ${plural(tested.length, "pair")} passed`;
@@ -105,16 +117,16 @@ function drawFailedPairs(results) {
   const lines = [...new Set(results.filter(({ ok }) => !ok).map(describeFailure))].sort(byName);
   if (!lines.length && document.activeElement === byId("failed-pairs")) byId("check-pairs").focus();
   byId("failed-pairs").hidden = !lines.length;
-  draw("failed-pairs", lines, () => lines.map((line) => el("li", {}, line)));
+  draw("failed-pairs", lines, () => lines.map((line) => el("li", { "data-key": line }, line)));
 }
 
 function matrix(members, pairState) {
   const cell = (from, to) => {
-    if (from.id === to.id) return el("td", { class: "itself" });
+    if (from.id === to.id) return el("td", { class: "itself", "data-key": to.id });
     const [kind, mark, words] = pairState(from, to);
-    return el("td", { class: kind, title: words, "aria-label": words }, mark);
+    return el("td", { class: kind, "data-key": to.id, title: words, "aria-label": words }, mark);
   };
-  const head = el("tr", {}, el("td", { class: "itself" }), ...members.map(({ id }) => el("th", { scope: "col", title: id }, short(id, 14))));
+  const head = el("tr", {}, el("td", { class: "itself" }), ...members.map(({ id }) => el("th", { scope: "col", "data-key": id, title: id }, short(id, 14))));
   const rows = members.map((from) =>
     el("tr", { "data-key": from.id }, el("th", { scope: "row", title: from.id }, short(from.id, 18)), ...members.map((to) => cell(from, to))));
   return el("table", {}, el("thead", {}, head), el("tbody", {}, ...rows));

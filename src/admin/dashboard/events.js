@@ -1,4 +1,4 @@
-// The event panel and its filter.
+// The event panel.
 
 const EVENTS_KEPT = 1_024;
 const REFUSALS_KEPT = 256;
@@ -11,32 +11,36 @@ const LEVEL = {
 
 const isRefusal = ({ kind }) => kind === "Refused" || kind === "JoinRefused";
 
-// Trims the event list. Refusals are capped separately because unauthenticated peers can trigger them.
+// An event id consists of the node's generation, which is its start time, and a sequence number.
+const generationOf = (id) => parseInt(id);
+const sequenceOf = (id) => parseInt(id.split("-")[1]);
+const isAfter = (id, other) => generationOf(id) === generationOf(other) && sequenceOf(id) > sequenceOf(other);
+const eventsAfter = (id) => `events/recent?after=${encodeURIComponent(id)}`;
+
+// Adds a poll's events to those already known. Events from before a restart are kept, since the node no longer has them.
+function addEvents(known, { events, last }) {
+  const generation = generationOf(last);
+  const hasRestarted = known.length && generationOf(known[0].id) !== generation;
+  const restart = { id: `${generation}-restart`, at: new Date(generation).toISOString(), kind: "Restarted", text: "the node restarted" };
+  return keepNewest([...events.toReversed(), ...(hasRestarted ? [restart] : []), ...known]);
+}
+
+// Trims the event list. Refusals are capped separately because unauthenticated peers can trigger them. A group
+// keeps its first refusal, which is the one that its line shows.
 function keepNewest(events) {
-  let refusals = 0;
-  return events.filter((event) => !isRefusal(event) || ++refusals <= REFUSALS_KEPT).slice(0, EVENTS_KEPT + REFUSALS_KEPT);
+  const others = events.filter((event) => !isRefusal(event)).slice(0, EVENTS_KEPT);
+  const refusals = new Set(events.filter(isRefusal).slice(0, REFUSALS_KEPT));
+  const firsts = groupRefusals(events).filter((group) => refusals.has(group.at(-1))).map(([first]) => first);
+  const kept = new Set([...others, ...refusals, ...firsts]);
+  return events.filter((event) => kept.has(event));
 }
 
-// Returns the events that match every word. A member id or a number must match an id or port exactly, so that `2`
-// finds neither member 12 nor 127.0.0.1. Any other word may appear anywhere, but only matches an address if it
-// contains a dot or colon.
-function search(events, words, { observer, members }) {
-  const idsOf = (event) => [event.member ?? (isRefusal(event) ? null : observer), event.by].map((id) => id?.toLowerCase());
-  const ids = new Set([...members.map(({ id }) => id.toLowerCase()), ...events.flatMap(idsOf)]);
-  const matches = (event, word) => {
-    const { text, kind, address, code, cause, death_cause, correlation, keys } = event;
-    if (ids.has(word) || /^\d+$/.test(word)) return [...idsOf(event), correlation, address?.split(":").at(-1)].includes(word);
-    const fields = [text, kind, code, cause, death_cause, correlation, keys, /[.:]/.test(word) ? address : null];
-    return fields.flat().join(" ").toLowerCase().includes(word);
-  };
-  return events.filter((event) => words.every((word) => matches(event, word)));
-}
-
-// Groups consecutive refusals with the same code, so that unauthenticated peers can't flood the timeline.
+// Groups consecutive refusals with the same code, so that unauthenticated peers can't flood the timeline. Each group
+// lists its oldest event first and takes that event's place, so a repeat moves nothing.
 function groupRefusals(events) {
   const groups = [];
   const open = new Map();
-  for (const event of events) {
+  for (const event of events.toReversed()) {
     const key = isRefusal(event) ? [event.kind, event.code, event.by_us, event.member].join() : null;
     if (key === null) open.clear();
     const group = open.get(key) ?? [];
@@ -44,22 +48,35 @@ function groupRefusals(events) {
     group.push(event);
     if (key !== null) open.set(key, group);
   }
-  return groups;
+  return groups.reverse();
 }
 
-// `events` is newest first. A search lists each match separately, so that none loses its time.
-function drawTimeline(events, { topology }) {
-  if (!events || !topology) return;
-  const words = byId("filter").value.toLowerCase().match(/\S+/g);
-  const groups = words ? search(events, words, topology).map((event) => [event]) : groupRefusals(events);
-  draw("timeline", [words, groups.map((group) => [group[0].id, group.length])], () => groups.length
-    ? groups.map(timelineEntry)
-    : el("li", {}, words ? "No matching events." : "No events yet."));
+// A search lists each match separately, so that none loses its time.
+function drawTimeline({ events, topology }) {
+  if (!topology) return;
+  const words = wordsOf(byId("filter").value.replace(REPEATS, ""));
+  draw("timeline", [words, events[0]?.id], () => {
+    const groups = words.length ? search(events, words, topology).map((event) => [event]) : groupRefusals(events);
+    return groups.length ? groups.map(timelineEntry) : el("li", {}, words.length ? "No matching events." : "No events yet.");
+  });
+  setText("timeline-range", describeRange(events));
 }
+
+// Says how far back the list is complete.
+function describeRange(events) {
+  if (!events.length) return "";
+  const [refusals, others] = [events.filter(isRefusal), events.filter((event) => !isRefusal(event))];
+  const since = (others[EVENTS_KEPT - 1] ?? events.at(-1)).at;
+  const refusalsSince = refusals[REFUSALS_KEPT - 1]?.at;
+  return `This list goes back to ${clock(since)}${refusalsSince > since ? `, or to ${clock(refusalsSince)} for refusals` : ""}.`;
+}
+
+// The end of a group's line, which may have changed by the time it is pasted into the filter.
+const REPEATS = /\band \d+ more until [\d: -]*/;
 
 function timelineEntry(group) {
-  const [{ at, kind, text, correlation }, first] = [group[0], group.at(-1)];
-  return el("li", { class: LEVEL[kind] ?? "", "data-key": first.id, "data-kind": kind }, moment(at),
+  const [{ id, at, kind, text, correlation }] = group;
+  return el("li", { class: LEVEL[kind] ?? "", "data-key": id, "data-kind": kind }, moment(at), " ",
     el("span", {}, withLocalTimes(text), correlation ? el("small", {}, ` (${correlation})`) : null,
-      group.length > 1 ? el("small", {}, ` latest of ${group.length} since `, moment(first.at)) : null));
+      group.length > 1 ? el("small", {}, ` and ${group.length - 1} more until `, moment(group.at(-1).at)) : null));
 }

@@ -18,11 +18,13 @@ const SCRIPT: &str = concat!(
     include_str!("api.js"),
     include_str!("format.js"),
     include_str!("patch.js"),
+    include_str!("scroll.js"),
     include_str!("token.js"),
     include_str!("summary.js"),
     include_str!("connectivity.js"),
     include_str!("metadata.js"),
     include_str!("panels.js"),
+    include_str!("search.js"),
     include_str!("events.js"),
     include_str!("page.js"),
 );

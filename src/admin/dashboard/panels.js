@@ -45,7 +45,7 @@ function drawMembers(view) {
 }
 
 function cells(member, link, certificates, accusers, isStale) {
-  const cell = (label, kind, ...children) => el("td", { role: "cell", "data-label": label, class: children.length ? kind : "none" }, ...(children.length ? children : ["–"]));
+  const cell = (label, kind, ...children) => el("td", { role: "cell", "data-key": label, "data-label": label, class: children.length ? kind : "none" }, ...(children.length ? children : ["–"]));
   const { probes, connections = [] } = link ?? {};
   const lost = probes?.probes ? probes.lost / probes.probes : 0;
   const certificate = certificates.get(member.id);
@@ -64,20 +64,29 @@ function cells(member, link, certificates, accusers, isStale) {
   return found;
 }
 
+// The cards stay in the node's order, which is by code, or refusals that alternate would keep swapping places.
 function drawRefusals({ refusals }) {
-  const newest = [...refusals].sort((a, b) => b.last_at.localeCompare(a.last_at));
-  draw("refusals", newest, () => [
-    ...newest.map(({ code, meaning, remedy, count, last_peer, last_at, last_correlation }) => el("article", { "data-key": code, "data-code": code },
+  const cards = refusals.map((refusal) => ({ ...refusal, correlation: selectedCorrelation(refusal.code) ?? refusal.last_correlation }));
+  draw("refusals", cards, () => [
+    ...cards.map(({ code, meaning, remedy, count, last_peer, last_at, correlation }) => el("article", { "data-key": code, "data-code": code },
       el("span", { class: "count" }, plural(count, "time")),
       el("h3", {}, ...sentence(meaning)),
       el("p", {}, ...sentence(remedy)),
-      el("p", {}, el("small", {}, `${code}, most recently with `, el("span", { class: "address" }, last_peer), ", ", age(last_at), last_correlation ? `. Search both nodes' logs for ${last_correlation}` : "")))),
-    ...(newest.length ? [] : [el("p", { class: "none" }, "No refusals since this node started.")]),
+      el("p", {}, el("small", {}, `${code}, most recently with `, el("span", { class: "address" }, last_peer), ", ", age(last_at),
+        ...(correlation ? [". Search this node's log for ", el("span", { class: "correlation" }, correlation)] : []))))),
+    ...(cards.length ? [] : [el("p", { class: "none" }, "No refusals since this node started.")]),
   ]);
 }
 
+// Returns a card's correlation id if the reader has selected it, so that it doesn't change before it is copied.
+function selectedCorrelation(code) {
+  const shown = byId("refusals").querySelector(`[data-code="${CSS.escape(code)}"] .correlation`);
+  return shown && getSelection().containsNode(shown, true) ? shown.textContent : null;
+}
+
 function timeLeft({ not_after }) {
-  const minutes = Math.max(0, Math.floor((new Date(not_after) - nodeClock.at) / 60_000));
+  const minutes = Math.floor((new Date(not_after) - nodeClock.at) / 60_000);
+  if (minutes < 1) return "under a minute";
   return minutes >= 1440 ? plural(Math.floor(minutes / 1440), "day") : minutes >= 60 ? plural(Math.floor(minutes / 60), "hour") : plural(minutes, "minute");
 }
 

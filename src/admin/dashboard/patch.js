@@ -1,5 +1,4 @@
-// Updates the page in place. Replacing or moving an element would clear the reader's selection, and would keep the
-// browser from holding its scroll position when something is added above it.
+// Updates the page in place. Replacing or moving an element would clear the reader's selection.
 
 // The value that each part last showed, since rebuilding the larger parts on every poll would be slow.
 const drawn = new Map();
@@ -30,7 +29,7 @@ function patch(parent, children) {
 
 function update(current, wanted) {
   if (current instanceof Text) {
-    current.data = wanted.data;
+    updateText(current, wanted.data);
     return;
   }
   for (const name of current.getAttributeNames()) {
@@ -44,13 +43,43 @@ function update(current, wanted) {
   patch(current, [...wanted.childNodes]);
 }
 
-// Puts `nodes` in order by moving the others around the one that holds the selection.
+// Only replaces the part that differs, so that a selection in the rest survives.
+function updateText(node, text) {
+  const shared = Math.min(node.length, text.length);
+  let [start, end] = [0, 0];
+  while (start < shared && node.data[start] === text[start]) start++;
+  while (start + end < shared && node.data.at(-1 - end) === text.at(-1 - end)) end++;
+  node.replaceData(start, node.length - start - end, text.slice(start, text.length - end));
+}
+
+// The nodes that have changed places with others, since `keepPlace` last cleared the set.
+const reordered = new Set();
+
+// Puts `nodes` in order, moving as few as possible. Selected nodes can't move, so others move around them instead.
 function arrange(parent, nodes) {
-  const { anchorNode } = getSelection();
-  let next = parent.firstChild;
-  for (const node of nodes) {
-    // Any nodes that this skips are moved when their turn comes.
-    if (node === next || node.contains(anchorNode)) next = node.nextSibling;
-    else parent.insertBefore(node, next);
+  const positions = new Map([...parent.childNodes].map((node, index) => [node, index]));
+  const present = nodes.filter((node) => positions.has(node));
+  const steady = longestAscending(present, positions);
+  const moving = present.filter((node) => !steady.has(node));
+  for (const node of moving) reordered.add(node);
+  const isSelected = (node) => getSelection().containsNode(node, true);
+  const fixed = moving.some(isSelected) ? longestAscending(present.filter(isSelected), positions) : steady;
+  let following = null;
+  for (const node of nodes.toReversed()) {
+    if (!fixed.has(node)) parent.insertBefore(node, following);
+    following = node;
   }
+}
+
+// Returns the largest set of `nodes` whose positions are already in ascending order.
+function longestAscending(nodes, positions) {
+  // For each length, the subsequence with the lowest last position, as a linked list.
+  const best = [];
+  for (const node of nodes) {
+    const length = best.findLastIndex((last) => positions.get(last.node) < positions.get(node)) + 1;
+    best[length] = { node, previous: best[length - 1] };
+  }
+  const longest = new Set();
+  for (let link = best.at(-1); link; link = link.previous) longest.add(link.node);
+  return longest;
 }

@@ -21,8 +21,9 @@ const REACHABILITY = {
   unknown: "unknown, since this node has yet to hear from its cluster",
 };
 
-function drawCluster({ topology: { cluster: { name, origin, formed }, reachability } }) {
-  setText("cluster", origin ? `${name}, formed ${clock(formed)} (origin id ${origin})` : `${name}, not formed yet (no other members seen)`);
+function drawCluster({ topology: { cluster: { name, origin, formed }, tls, reachability } }) {
+  const formation = origin ? `formed ${clock(formed)} (origin id ${origin})` : "not formed yet (no other members seen)";
+  setText("cluster", `${name}, ${formation}, TLS ${tls ? "enabled" : "disabled"}`);
   setText("reachability", `Reachability: ${REACHABILITY[reachability]}`);
   byId("reachability").className = reachability;
 }

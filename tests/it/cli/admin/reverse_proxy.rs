@@ -13,7 +13,7 @@ const PASSWORD_LOGIN: &str = "auth_basic cluster; auth_basic_user_file users;";
 
 #[ignore = "slow; run by `.ci/run proxy`"]
 #[test]
-fn dashboard_streams_events_behind_password_login() {
+fn dashboard_follows_events_behind_password_login() {
     let fixture = BrokerFixture::new(2);
     let Some((proxy, page)) = Nginx::start(&fixture, PASSWORD_LOGIN).zip(BrowserPage::open())
     else {
@@ -24,7 +24,6 @@ fn dashboard_streams_events_behind_password_login() {
     page.wait_for("#verdict", "All 2 members are alive");
     page.run("document.getElementById('check-pairs').click()");
     page.wait_for("#check-result", "All 2 pairs passed");
-    // Once the page has loaded the recent events, it can only get more from the stream.
     page.wait_for("#timeline", "1 joined");
     drop(brokers.pop());
     page.wait_for("#timeline", "1 was declared dead");

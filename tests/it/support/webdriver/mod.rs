@@ -74,6 +74,20 @@ impl BrowserPage {
         self.session.command("url", &json!({ "url": url }));
     }
 
+    /// Opens a blank tab and switches to it. Returns its handle.
+    pub(crate) fn open_tab(&self) -> String {
+        let tab = self
+            .session
+            .command("window/new", &json!({ "type": "tab" }));
+        let handle = tab["handle"].as_str().unwrap();
+        self.switch_to(handle);
+        handle.to_owned()
+    }
+
+    pub(crate) fn switch_to(&self, tab: &str) {
+        self.session.command("window", &json!({ "handle": tab }));
+    }
+
     /// Presses the browser's Back button.
     pub(crate) fn go_back(&self) {
         self.session.command("back", &json!({}));

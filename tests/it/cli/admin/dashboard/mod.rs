@@ -1,6 +1,8 @@
 //! Tests the dashboard in a real browser, against running brokers.
 
-use std::assert_matches;
+mod event_search;
+mod updates;
+
 use std::fs;
 use std::time::{Duration, SystemTime};
 
@@ -122,6 +124,62 @@ fn browser_dashboard_describes_certificate_without_hosts() {
     page.wait_for("#certificates li", "signed by");
     let text = page.run("return document.querySelector('#certificates li').lastChild.textContent");
     assert_eq!(text, "signed by CN=ours");
+}
+
+#[ignore = "slow; run by `.ci/run book`"]
+#[test]
+fn browser_dashboard_describes_lone_node_about_to_expire() {
+    let Some(page) = BrowserPage::open() else {
+        return;
+    };
+    let fixture = BrokerFixture::new(1);
+    let security = issue(&fixture, &TestCa::new("ours"), 0, Duration::from_secs(59));
+    let _broker = fixture.start(0, &security);
+    visit(&page, &fixture);
+    page.wait_for("#cluster", "TLS enabled");
+    page.wait_for("#certificates", "under a minute left");
+}
+
+/// A node in a user namespace without mappings can't recognise any user.
+#[cfg(target_os = "linux")]
+#[ignore = "slow; run by `.ci/run book`"]
+#[test]
+fn browser_dashboard_says_how_to_unlock_metadata() {
+    use phalanx_test_support::{isolated_command, skip};
+
+    let Some(page) = BrowserPage::open() else {
+        return;
+    };
+    let probe = isolated_command("unshare")
+        .args(["--user", "true"])
+        .status();
+    if !probe.is_ok_and(|status| status.success()) {
+        return skip("the permission to create user namespaces");
+    }
+    let fixture = BrokerFixture::new(1);
+    let start = |token: Option<&str>| {
+        let mut command = isolated_command("unshare");
+        command
+            .args(["--user", env!("CARGO_BIN_EXE_phalanx"), "broker"])
+            .envs(fixture.variables(0, &BrokerSecurity::Plain, &[]))
+            .env("ZEEBE_BROKER_CLUSTER_METADATA", "dsn=hunter2")
+            .envs(token.map(|token| ("MANAGEMENT_SERVER_TOKEN", token)));
+        ChildProcess::spawn("broker", &mut command, fixture.directory())
+    };
+    let broker = start(None);
+    visit(&page, &fixture);
+    page.wait_for("#members", "alive");
+    page.wait_for("#private-metadata:not([hidden])", "management.server.token");
+    assert_eq!(page.text("#metadata").trim(), "");
+    assert_eq!(page.text("#metadata-error"), "");
+    page.assert_readable();
+
+    drop(broker);
+    let _broker = start(Some(TOKEN));
+    page.wait_for("#verdict", "Token required");
+    page.press(&format!("{TOKEN}{ENTER}"));
+    page.wait_for("#metadata dd", "hunter2");
+    assert_eq!(page.text("#private-metadata:not([hidden])"), "");
 }
 
 #[ignore = "slow; run by `.ci/run book`"]
@@ -513,7 +571,8 @@ fn browser_dashboard_keeps_token_in_session_storage() {
     page.wait_for("#unlock-error", "no longer accepts the saved token");
     let shown = page.run("return [panels.hidden, members.childElementCount]");
     assert_eq!(shown, serde_json::json!([true, 0]));
-    assert_eq!(page.focused(), ("textbox".to_owned(), "Token".to_owned()));
+    // A password field has no standard role to compare.
+    assert_eq!(page.focused().1, "Token");
     assert_bad_tokens_get_another_try(&page);
     page.press(&format!(" {TOKEN} {ENTER}"));
     page.wait_for("#attention", "1 of 2 voters responding");
@@ -554,12 +613,18 @@ fn assert_refusals_are_collapsed(page: &BrowserPage, fixture: &BrokerFixture) {
     for _ in 0..30 {
         send_and_close(fixture.port(0), INVALID_FRAME);
     }
-    page.wait_for("#timeline li[data-kind='Refused']", "latest of 10 since ");
+    page.wait_for("#timeline li[data-kind='Refused']", "and 9 more until ");
     let lines =
         page.run("return document.querySelectorAll('#timeline li[data-kind=Refused]').length");
     assert_eq!(lines, 1);
     page.wait_for("#timeline", "1 joined");
     assert_eq!(search(page, "refused").len(), 10);
+    // These refusals are only logged at debug level.
+    let card = page.text("#refusals article");
+    assert!(
+        card.contains("30 times") && !card.contains("Search"),
+        "{card}"
+    );
 }
 
 #[ignore = "slow; run by `.ci/run book`"]
@@ -800,7 +865,7 @@ fn browser_dashboard_says_which_end_refused() {
     visit(&page, &fixture);
     page.wait_for("#attention [data-code='CertificateExpired']", "expired");
     page.run("document.getElementById('check-pairs').click()");
-    page.wait_for("#check-result", "pairs failed");
+    page.wait_for("#check-result", "4 of 4 pairs failed");
     let refusals = [1, 2].map(|id| {
         let meaning = "a certificate has expired according to the refusing node's clock";
         format!("{id} refused a connection from 0: CertificateExpired: {meaning}")
@@ -839,100 +904,6 @@ fn browser_dashboard_shows_renewal_at_next_poll() {
     wait_for_poll(&page);
     let text = page.text("#certificates");
     assert!(text.contains("3999 days left"), "{text}");
-}
-
-#[ignore = "slow; run by `.ci/run book`"]
-#[test]
-fn browser_dashboard_searches_events_by_id_and_words() {
-    let Some(page) = BrowserPage::open() else {
-        return;
-    };
-    let fixture = BrokerFixture::new(3);
-    let mut brokers = fixture.start_cluster(&[const { BrokerSecurity::Plain }; 3]);
-    visit(&page, &fixture);
-    for _ in 0..2 {
-        drop(brokers.pop());
-        wait_for_view(&[&brokers[0]], &all_but(0..3, 2, "dead"));
-        brokers.push(fixture.start(2, &BrokerSecurity::Plain));
-        wait_for_view(&brokers.iter().collect::<Vec<_>>(), &alive(0..3));
-    }
-    for filter in ["member 2 dead", " DEAD  2 ", "MemberDied"] {
-        wait_until(&format!("{filter:?} finds both deaths"), TIMEOUT, || {
-            let found = search(&page, filter);
-            let is_found = found.len() == 2 && found.iter().all(|it| it.contains("2 was declared"));
-            is_found.then_some(()).ok_or_else(|| found.join("\n"))
-        });
-    }
-    // Every member's address contains both digits.
-    for id in [1, 2] {
-        let found = search(&page, &id.to_string());
-        let is_about_member = |line: &String| line.contains(&format!("member {id} "));
-        assert!(!found.is_empty());
-        assert!(found.iter().all(is_about_member), "{found:#?}");
-    }
-    let joins = search(&page, &format!("127.0.0.1:{} joined", fixture.port(1)));
-    assert_matches!(&joins[..], [it] if it.contains("member 1 joined"));
-    assert_eq!(search(&page, "member 1 dead"), [""; 0]);
-}
-
-#[ignore = "slow; run by `.ci/run book`"]
-#[test]
-fn browser_dashboard_keeps_selection_and_scroll_position() {
-    let Some(page) = BrowserPage::open() else {
-        return;
-    };
-    let fixture = BrokerFixture::new(3);
-    let mut brokers = fixture.start_cluster(&[const { BrokerSecurity::Plain }; 3]);
-    page.run_on_load(COUNT_POLLS);
-    page.emulate("light", Viewport::DESKTOP);
-    visit(&page, &fixture);
-    set_metadata(&fixture, 1, "zone", "east");
-    page.wait_for("#metadata dd", "east");
-    // Shorten the list, so that it scrolls without needing many events.
-    page.run("timeline.style.maxHeight = '5rem'; timeline.scrollTop = 40");
-    assert_eq!(page.run("return timeline.scrollTop"), 40);
-    let select = |selector: &str| {
-        let script =
-            format!("getSelection().selectAllChildren(document.querySelector({selector:?}))");
-        page.run(&script);
-        page.text(selector)
-    };
-    let selection = || page.run("return getSelection().toString()");
-    let reading = || {
-        page.run(
-            "const top = (element) => Math.round(element.getBoundingClientRect().top);
-            const line = [...timeline.children].find((line) => top(line) >= top(timeline));
-            const offset = top(line) - top(timeline);
-            window.firstOffset ??= offset;
-            // Lines have fractional heights, but the list scrolls by whole pixels.
-            return [line.textContent, Math.abs(offset - firstOffset) <= 3]",
-        )
-    };
-
-    wait_for_poll(&page);
-    let position = reading();
-    for (selector, key) in [
-        ("#timeline li:last-child span", "api"),
-        ("#metadata dd:last-child", "release"),
-    ] {
-        let selected = select(selector);
-        set_metadata(&fixture, 1, key, "value");
-        page.wait_for("#metadata", key);
-        wait_for_poll(&page);
-        assert_eq!(selection(), selected);
-        assert_eq!(reading(), position);
-    }
-
-    // The member's row moves to the top while it is dead, and back when it returns.
-    let address = select("#members [data-member='2'] .address");
-    drop(brokers.pop());
-    page.wait_for("#members tbody tr:first-child", "dead");
-    assert_eq!(selection(), address);
-    brokers.push(fixture.start(2, &BrokerSecurity::Plain));
-    page.wait_for("#members tbody tr:last-child[data-member='2']", "alive");
-    assert_eq!(selection(), address);
-    assert_eq!(reading(), position);
-    assert_eq!(page.text("#members [data-member='2'] .cause"), "");
 }
 
 /// Writes broker `id`'s certificate, which expires after `lifetime`, over any earlier one.
