@@ -35,7 +35,7 @@ use std::time::Duration;
 use super::scenario::{ExpectationLine, FaultSpan, ScenarioFailure, TlsUsage};
 use super::transcript::{Transcript, TranscriptEntry};
 use data::data;
-pub use impact::{EarlyDetection, FaultImpact, fault_impacts};
+pub use impact::{EarlyDetection, FaultImpact, OverlappingFault, fault_impacts};
 #[doc(hidden)]
 pub use index::{EarlierReport, IndexedRun, index_page, is_failure_page, is_index_page};
 use phalanx_common::escape_line;

@@ -57,14 +57,16 @@ fn reactions(occurrences: &[&FaultImpact]) -> Vec<String> {
     let early = times(|it| Some(it.known_early.as_ref()?.after_ms));
     let known = times(|it| it.known_to_all_after_ms);
     let recoveries = times(|it| it.recovered_after_ms.filter(|took| *took > 0));
-    let unrecovered = occurrences
+    let unrecovered = occurrences.iter().filter(|it| it.is_unrecovered);
+    let overlaps = occurrences
         .iter()
-        .filter(|it| it.lasted_ms.is_some() && it.recovered_after_ms.is_none());
+        .filter(|it| !it.overlaps.is_empty())
+        .count();
 
     let mut lines = Vec::new();
     if deaths.len() > known.len() {
         lines.extend(line("first death", &deaths));
-    } else if known.is_empty() {
+    } else if known.is_empty() && overlaps == 0 {
         lines.push("no deaths".to_owned());
     }
     lines.extend(line("known to one side", &early));
@@ -80,12 +82,18 @@ fn reactions(occurrences: &[&FaultImpact]) -> Vec<String> {
             lines.push(format!("{label} ({count} of {total} times)"));
         }
     }
+    if overlaps > 0 {
+        lines.push(format!(
+            "effects overlap with other faults ({overlaps} of {total} times)"
+        ));
+    }
     lines
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::report::OverlappingFault;
     use crate::scenario::LoadedScenario;
 
     fn summarize(entry: &str, impacts: &[FaultImpact]) -> Vec<String> {
@@ -103,6 +111,7 @@ mod tests {
             first_death_after_ms: death,
             known_to_all_after_ms: known,
             recovered_after_ms: recovered,
+            is_unrecovered: recovered.is_none(),
             ..FaultImpact::default()
         }
     }
@@ -125,6 +134,22 @@ mod tests {
         assert_eq!(
             summarize("{at: 5s, pause: n3, for: 9s}", &impacts),
             expected
+        );
+    }
+
+    #[test]
+    fn summary_claims_nothing_about_overlapping_effects() {
+        let mut shared = pause(None, None, None);
+        shared.is_unrecovered = false;
+        shared.overlaps.push(OverlappingFault {
+            fault: "isolate n3".to_owned(),
+            at_ms: 5_000,
+        });
+        let impacts = [shared, pause(None, None, Some(0))];
+        let lines = summarize("{at: 5s, pause: n3, for: 9s}", &impacts);
+        assert_eq!(
+            lines[1..],
+            ["  effects overlap with other faults (1 of 2 times)"]
         );
     }
 
