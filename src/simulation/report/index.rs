@@ -56,13 +56,48 @@ pub fn index_page(runs: &[IndexedRun], earlier: &[EarlierReport]) -> String {
         }),
         earlier_section(earlier),
     ];
-    include_str!("index.html")
-        .replace("{title}", &title)
-        .replace("{style}", include_str!("page.css"))
-        .replace("{body}", &body.join("\n"))
+    let (start, end) = template(&title);
+    start + &body.join("\n") + end
 }
 
-/// Returns whether a file's contents came from [`index_page`].
+/// Renders the index that stands in for [`index_page`] until all of the `runs` have finished.
+///
+/// The page ends inside a list, so that [`unfinished_index_item`]s can be appended to it. Browsers
+/// close the open elements themselves.
+#[must_use]
+pub fn unfinished_index_page(runs: usize) -> String {
+    let title = "The sweep has not finished";
+    let (start, _) = template(title);
+    format!(
+        "{start}<h1>{title}</h1>\n\
+         <p>It is still running or was interrupted. Runs are listed as they finish, out of a total \
+         of {runs}.</p>\n\
+         <ul id=\"unfinished\">\n"
+    )
+}
+
+/// Renders a run for appending to an [`unfinished_index_page`].
+#[must_use]
+pub fn unfinished_index_item(run: &IndexedRun) -> String {
+    let (scenario, link) = (escape(&run.scenario), link(run));
+    match &run.failure {
+        Some(failure) => format!(
+            "<li>{scenario}, {link} <b class=\"failed\">failed</b> {}</li>\n",
+            escape(failure)
+        ),
+        None => format!("<li>{scenario}, {link} passed</li>\n"),
+    }
+}
+
+/// Returns the HTML that goes before and after an index's body.
+fn template(title: &str) -> (String, &'static str) {
+    let template = include_str!("index.html").split_once("{body}");
+    let (start, end) = template.expect("the template has a placeholder for the body");
+    let start = start.replace("{title}", title);
+    (start.replace("{style}", include_str!("page.css")), end)
+}
+
+/// Returns whether a file's contents came from [`index_page`] or [`unfinished_index_page`].
 #[must_use]
 pub fn is_index_page(contents: &[u8]) -> bool {
     String::from_utf8_lossy(contents).contains(r#"name="generator" content="phalanx simulate""#)

@@ -37,7 +37,10 @@ use super::transcript::{Transcript, TranscriptEntry};
 use data::data;
 pub use impact::{EarlyDetection, FaultImpact, OverlappingFault, fault_impacts};
 #[doc(hidden)]
-pub use index::{EarlierReport, IndexedRun, index_page, is_failure_page, is_index_page};
+pub use index::{
+    EarlierReport, IndexedRun, index_page, is_failure_page, is_index_page, unfinished_index_item,
+    unfinished_index_page,
+};
 use phalanx_common::escape_line;
 pub use refusals::{RefusedJoins, TimelineRow, refused_joins, timeline_rows};
 #[doc(hidden)]

@@ -128,7 +128,7 @@ pub(crate) fn run(args: &SimulateArgs) -> CommandResult {
     }
     let mut jobs = seed_sweep::plan_jobs(&scenarios, &overrides, args);
     if let Some(dir) = &args.report
-        && pages::prepare_index(dir, jobs.len())
+        && pages::start_index(dir, jobs.len())
     {
         jobs.iter_mut().for_each(|job| job.has_index = true);
     }

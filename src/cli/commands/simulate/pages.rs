@@ -2,7 +2,7 @@
 
 use std::collections::{HashMap, HashSet};
 use std::fs::{self, File};
-use std::io::{self, Read};
+use std::io::{self, Read, Write};
 use std::iter;
 use std::path::{Path, PathBuf};
 
@@ -15,7 +15,7 @@ use phalanx_common::needs_escaping;
 use phalanx_gossip::wire::hash::short_hash;
 use phalanx_simulation::report::{
     EarlierReport, FaultImpact, HtmlReportMeta, IndexedRun, index_page, is_failure_page,
-    is_index_page, page,
+    is_index_page, page, unfinished_index_item, unfinished_index_page,
 };
 use phalanx_simulation::scenario::{RunOutcome, ScenarioCase, SimRunner};
 
@@ -45,7 +45,7 @@ impl PageNames {
     /// Takes account of the reports that are already in `directory`.
     pub(super) fn in_directory(directory: &Path) -> Self {
         let mut names = Self::default();
-        for (stem, page) in pages_in(directory) {
+        for (stem, _, page) in pages_in(directory) {
             names.existing.entry(stem).or_default().push(page);
         }
         names
@@ -75,14 +75,15 @@ impl PageNames {
     }
 }
 
-/// Lists the files in `directory` that are named like reports, each with its lowercase stem.
-fn pages_in(directory: &Path) -> impl Iterator<Item = (String, PathBuf)> {
+/// Lists the files in `directory` that are named like reports, each with its lowercase stem
+/// and its seed.
+fn pages_in(directory: &Path) -> impl Iterator<Item = (String, u64, PathBuf)> {
     let entries = fs::read_dir(directory).into_iter().flatten().flatten();
     entries.filter_map(|entry| {
         let name = entry.file_name().to_string_lossy().to_lowercase();
         let (stem, seed) = name.strip_suffix(".html")?.rsplit_once('-')?;
-        let is_page = seed.parse::<u64>().is_ok() && entry.path().is_file();
-        is_page.then(|| (stem.to_owned(), entry.path()))
+        let (seed, page) = (seed.parse().ok()?, entry.path());
+        page.is_file().then(|| (stem.to_owned(), seed, page))
     })
 }
 
@@ -106,18 +107,15 @@ fn link_to(page: &Path) -> String {
     utf8_percent_encode(&name, RESERVED_IN_URLS).to_string()
 }
 
-/// Decides whether the reports of this many `runs` get an index.
+/// Starts an index if the reports of this many `runs` should have one, and returns whether they do.
 ///
-/// An earlier index is always replaced, even for a single run. It is removed immediately, since it
-/// would contradict the new reports if the sweep were interrupted.
-pub(super) fn prepare_index(directory: &Path, runs: usize) -> bool {
+/// The index is written before the first report and extended after each, so that it exists and
+/// agrees with them even if the sweep is interrupted. An earlier index is always replaced, even for
+/// a single run.
+pub(super) fn start_index(directory: &Path, runs: usize) -> bool {
     let file = directory.join(INDEX_NAME);
-    match fs::read(&file).map(|contents| is_index_page(&contents)) {
-        Ok(true) => {
-            // If this fails, so will writing the new index, which reports the error.
-            let _ = fs::remove_file(&file);
-            true
-        }
+    let has_index = match fs::read(&file).map(|contents| is_index_page(&contents)) {
+        Ok(true) => true,
         Ok(false) if runs > 1 => {
             print_warning(format!(
                 "not overwriting {}, which isn't an index of reports; give --report a directory \
@@ -127,6 +125,41 @@ pub(super) fn prepare_index(directory: &Path, runs: usize) -> bool {
             false
         }
         _ => runs > 1,
+    };
+    if has_index {
+        // If this fails, so will writing the final index, which reports the error.
+        let _ = fs::write(&file, unfinished_index_page(runs));
+    }
+    has_index
+}
+
+/// Adds a finished run to the index that [`start_index`] began.
+pub(super) fn extend_index(job: &SeedRun, result: &SeedRunResult) {
+    if let Some(page) = job.page.as_ref().filter(|_| job.has_index) {
+        let item = unfinished_index_item(&indexed_run(page, job, result));
+        let index = File::options()
+            .append(true)
+            .open(page.with_file_name(INDEX_NAME));
+        // As above, the final index reports any error.
+        let _ = index.and_then(|mut index| index.write_all(item.as_bytes()));
+    }
+}
+
+fn indexed_run(page: &Path, job: &SeedRun, result: &SeedRunResult) -> IndexedRun {
+    let failure = match (&result.outcome.failure, result.other_hash) {
+        (_, Some(_)) => Some("not repeatable: two runs of this seed differ".to_owned()),
+        (Some(failure), None) => Some(format!(
+            "{}, after {:?}: {}",
+            failure.rule, failure.at, failure.message
+        )),
+        (None, None) => None,
+    };
+    IndexedRun {
+        scenario: job.loaded.scenario.name.clone(),
+        file: job.loaded.file.clone(),
+        seed: job.seed,
+        failure,
+        href: matches!(result.page, Some(Ok(()))).then(|| link_to(page)),
     }
 }
 
@@ -174,21 +207,7 @@ impl PageIndex {
         };
         self.announce("report", file, written);
         self.has_index = job.has_index;
-        let failure = match (&result.outcome.failure, result.other_hash) {
-            (_, Some(_)) => Some("not repeatable: two runs of this seed differ".to_owned()),
-            (Some(failure), None) => Some(format!(
-                "{}, after {:?}: {}",
-                failure.rule, failure.at, failure.message
-            )),
-            (None, None) => None,
-        };
-        self.runs.push(IndexedRun {
-            scenario: job.loaded.scenario.name.clone(),
-            file: job.loaded.file.clone(),
-            seed: job.seed,
-            failure,
-            href: written.is_ok().then(|| link_to(file)),
-        });
+        self.runs.push(indexed_run(file, job, result));
     }
 
     /// Writes the index, if there is to be one, and returns whether every page was written.
@@ -201,22 +220,25 @@ impl PageIndex {
         !self.has_unwritten_pages
     }
 
-    /// Finds the reports in `directory` that this invocation didn't write, sorted by name.
+    /// Finds the reports in `directory` that this invocation didn't write, sorted by scenario and
+    /// seed.
     fn earlier_reports(&self, directory: &Path) -> Vec<EarlierReport> {
         let written: HashSet<_> = self.runs.iter().flat_map(|run| &run.href).collect();
-        let mut reports: Vec<_> = pages_in(directory)
-            .filter(|(_, page)| !written.contains(&link_to(page)))
-            .filter(|(_, page)| read_head(page).contains(SOURCE_TAG_START))
-            .filter_map(|(_, page)| {
+        let mut pages: Vec<_> = pages_in(directory).collect();
+        pages.sort_unstable();
+        pages
+            .into_iter()
+            .map(|(_, _, page)| page)
+            .filter(|page| !written.contains(&link_to(page)))
+            .filter(|page| read_head(page).contains(SOURCE_TAG_START))
+            .filter_map(|page| {
                 Some(EarlierReport {
                     name: page.file_name()?.to_string_lossy().into_owned(),
                     href: link_to(&page),
                     has_failed: is_failure_page(&fs::read_to_string(&page).ok()?),
                 })
             })
-            .collect();
-        reports.sort_by(|one, other| one.name.cmp(&other.name));
-        reports
+            .collect()
     }
 
     fn announce(&mut self, what: &str, file: &Path, written: &io::Result<()>) {

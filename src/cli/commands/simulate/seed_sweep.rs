@@ -13,7 +13,7 @@ use std::thread;
 
 use super::SimulateArgs;
 use super::overrides::Overrides;
-use super::pages::{PageNames, write_page};
+use super::pages::{PageNames, extend_index, write_page};
 use phalanx_simulation::TranscriptDetail;
 use phalanx_simulation::report::{FaultImpact, RefusedJoins, fault_impacts, refused_joins};
 use phalanx_simulation::scenario::{
@@ -133,6 +133,7 @@ pub(super) fn run_all(
                     let index = next_index.fetch_add(1, Ordering::Relaxed);
                     let Some(job) = jobs.get(index) else { break };
                     let result = run_job(job);
+                    extend_index(job, &result);
                     if sender.send((index, result)).is_err() {
                         break;
                     }

@@ -9,8 +9,8 @@ use phalanx_test_support::isolated_command;
 use tempfile::TempDir;
 
 use crate::support::browser::HeadlessBrowser;
-use crate::support::wait_until;
 use crate::support::webdriver::{ARROW_LEFT, BrowserPage, CONTROL, ENTER, Viewport};
+use crate::support::{ChildProcess, TIMEOUT, wait_until};
 
 /// Runs five nodes for 60 s. Two are partitioned off from 5 s to 35 s, and one crashes at 45 s.
 fn partitioned_run() -> Network {
@@ -186,15 +186,14 @@ fn browser_report_labels_never_overlap() {
 }
 
 /// Checks the contrast, and that no label overlaps another or is cut off.
-fn assert_labels_are_legible(page: &BrowserPage) {
+pub(super) fn assert_labels_are_legible(page: &BrowserPage) {
     page.assert_readable();
     for viewport in [Viewport::PHONE, Viewport::DESKTOP] {
         page.emulate("light", viewport);
         let illegible = page.run(
-        "const texts = [...document.querySelectorAll('svg text')], box = (it) => it.getBoundingClientRect();
-            const overlap = (a, b) => a.left < b.right && b.left < a.right && a.top < b.bottom && b.top < a.bottom;
-            const { left, right } = box(document.getElementById('chart'));
-            const isCut = (text) => box(text).left < left || box(text).right > right;
+        "const texts = [...document.querySelectorAll('svg text')], box = (it) => it.getBBox();
+            const overlap = (a, b) => a.x < b.x + b.width && b.x < a.x + a.width && a.y < b.y + b.height && b.y < a.y + a.height;
+            const isCut = (text) => box(text).x < 0 || box(text).x + box(text).width > chart.clientWidth;
             return texts.filter((a) => isCut(a) || texts.some((b) => a !== b && overlap(box(a), box(b)))).map((it) => it.textContent)",
     );
         assert_eq!(illegible, serde_json::json!([]));
@@ -292,7 +291,7 @@ fn unwritable_report_directory_is_usage_error() {
 }
 
 /// Writes scenarios to `dir`, reports on them in `dir/pages`, and returns standard error.
-fn simulate(dir: &TempDir, scenarios: &[(&str, &str)], seeds: &str) -> String {
+pub(super) fn simulate(dir: &TempDir, scenarios: &[(&str, &str)], seeds: &str) -> String {
     for (file, text) in scenarios {
         let file = dir.path().join(file);
         std::fs::create_dir_all(file.parent().unwrap()).unwrap();
@@ -320,7 +319,7 @@ fn read_page(dir: &TempDir, name: &str) -> String {
     std::fs::read_to_string(dir.path().join("pages").join(name)).unwrap()
 }
 
-fn open_page(page: &BrowserPage, dir: &TempDir, name: &str) {
+pub(super) fn open_page(page: &BrowserPage, dir: &TempDir, name: &str) {
     page.navigate("about:blank");
     page.navigate(&format!("file://{}/pages/{name}", dir.path().display()));
 }
@@ -425,6 +424,44 @@ fn index_points_out_reports_from_earlier_runs() {
     assert!(index.contains(">PASS<"), "{index}");
 }
 
+#[test]
+fn earlier_reports_are_listed_in_seed_order() {
+    let dir = TempDir::new().unwrap();
+    simulate(&dir, &[("a.yaml", PASSING)], "8..11");
+    simulate(&dir, &[("a.yaml", PASSING)], "1");
+    let index = read_page(&dir, "index.html");
+    let places = [8, 9, 10, 11].map(|seed| index.find(&format!(">a-{seed}.html<")).unwrap());
+    assert!(places.is_sorted(), "{index}");
+}
+
+#[test]
+fn interrupted_sweep_leaves_an_index_of_its_finished_runs() {
+    let dir = TempDir::new().unwrap();
+    std::fs::write(dir.path().join("a.yaml"), INTERRUPTED).unwrap();
+    let mut command = isolated_command(env!("CARGO_BIN_EXE_phalanx"));
+    command
+        .current_dir(&dir)
+        .args(["simulate", "a.yaml", "--no-shrink", "--jobs", "1"]);
+    command.args(["--report", "pages", "--seeds", "1..10000"]);
+    let sweep = ChildProcess::spawn("sweep", &mut command, dir.path());
+    wait_until("the third report is written", TIMEOUT, || {
+        std::fs::metadata(dir.path().join("pages/a-3.html")).map_err(|error| error.to_string())
+    });
+    // Dropping kills the process, which gives it even less of a chance to clean up than Ctrl-C.
+    drop(sweep);
+    let index = read_page(&dir, "index.html");
+    for expected in [
+        "The sweep has not finished",
+        r#"<a href="a-1.html">seed 1</a> <b class="failed">"#,
+        r#"<a href="a-2.html">seed 2</a> <b class="failed">"#,
+    ] {
+        assert!(index.contains(expected), "expected {expected} in {index}");
+    }
+
+    simulate(&dir, &[("a.yaml", PASSING)], "1..2");
+    assert!(read_page(&dir, "index.html").contains("All 2 runs passed"));
+}
+
 #[cfg(unix)]
 const HOSTILE_FILE: &str = "<b>\"a\" #?%41 {body}\u{1b}[2J\n\u{202e}.yaml";
 
@@ -500,7 +537,12 @@ fn browser_report_stops_where_the_run_stopped() {
     page.press("0");
     assert_eq!(page.text("#window"), "0 s – 20.1 s");
     assert!(chart().contains("pause n1, 19 s to the end"), "{}", chart());
-    assert!(!page.run("return data.faults").to_string().contains("crash"));
+    assert!(
+        !page
+            .run("return JSON.parse(document.getElementById('data').textContent).faults")
+            .to_string()
+            .contains("crash")
+    );
 
     for (class, words) in [
         ("minority", "quorum: minority"),
