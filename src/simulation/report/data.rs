@@ -24,8 +24,15 @@ const MESSAGES_MAX: usize = 200_000;
 /// The largest cluster whose lanes stay in node order.
 const UNSORTED_LANES_MAX: usize = 12;
 
-/// A transcript line's time, CSS class and text.
-type Line = (u64, &'static str, String);
+/// A line in the report's transcript.
+struct Line {
+    at: u64,
+    /// The line's CSS class.
+    mark: &'static str,
+    text: String,
+    /// The index of the network fault that the line is about.
+    fault: Option<usize>,
+}
 
 pub(super) fn data(transcript: &Transcript, meta: &HtmlReportMeta<'_>) -> Value {
     let end = run_length(transcript, meta);
@@ -74,7 +81,7 @@ pub(super) fn data(transcript: &Transcript, meta: &HtmlReportMeta<'_>) -> Value 
         "curve": series.views.convergence,
         "merge_window": series.views.merge_window,
         "phrases": phrases,
-        // Each entry is `[time, mark, indices into the phrases]`.
+        // Each entry is `[time, mark, indices into the phrases, index into the faults or null]`.
         "entries": lines,
         "entries_total": total_lines,
         // Each message is `[time, sender, recipient, kind, bytes, arrival time or "lost" or "held"]`.
@@ -124,8 +131,8 @@ fn expectations(meta: &HtmlReportMeta<'_>) -> Vec<Value> {
         .collect()
 }
 
-/// Combines the transcript's network faults with `node_faults`. A fault that outlasted the run has
-/// no end time.
+/// Lists the transcript's network faults by id, followed by `node_faults`. A fault that outlasted
+/// the run has no end time.
 fn fault_spans(
     transcript: &Transcript,
     entries: &[TranscriptEntry],
@@ -140,7 +147,6 @@ fn fault_spans(
         let at = transcript.elapsed(*at);
         match phase {
             FaultPhase::Begins { rule, text } => spans.push(FaultSpan {
-                row: text.to_string(),
                 text: text.to_string(),
                 from: at,
                 to: None,
@@ -154,7 +160,6 @@ fn fault_spans(
         .chain(node_faults.iter().copied())
         .map(|span| {
             json!({
-                "row": span.row,
                 "text": span.text,
                 "from": micros(span.from),
                 "to": span.to.filter(|to| *to <= end).map(micros),
@@ -221,21 +226,31 @@ fn lines(
     });
     let line = |entry: &TranscriptEntry| {
         let at = micros(transcript.elapsed(entry.at()));
-        let mark = match entry {
-            TranscriptEntry::Fault { .. } => "fault",
-            TranscriptEntry::Log { .. } => "log",
-            TranscriptEntry::Violation { .. } => "violation",
-            _ => "",
+        let (mark, fault) = match entry {
+            TranscriptEntry::Fault { fault, .. } => ("fault", Some(fault.0)),
+            TranscriptEntry::Log { .. } => ("log", None),
+            TranscriptEntry::Violation { .. } => ("violation", None),
+            _ => ("", None),
         };
-        (at, mark, transcript.describe_entry(entry))
+        let text = transcript.describe_entry(entry);
+        Line {
+            at,
+            mark,
+            text,
+            fault,
+        }
     };
     let mut lines: Vec<_> = entries.into_iter().map(line).collect();
     // The transcript records invariant violations but not failed expectations.
     if let Some(failure) = meta.failure
-        && lines.iter().all(|(_, mark, _)| *mark != "violation")
+        && lines.iter().all(|line| line.mark != "violation")
     {
-        let text = format!("!! {}: {}", failure.rule, failure.message);
-        lines.push((micros(failure.at), "violation", text));
+        lines.push(Line {
+            at: micros(failure.at),
+            mark: "violation",
+            text: format!("!! {}: {}", failure.rule, failure.message),
+            fault: None,
+        });
     }
     (lines, total)
 }
@@ -246,14 +261,20 @@ fn share_phrases(lines: &[Line]) -> (Vec<&str>, Vec<Value>) {
     let mut phrases = Vec::new();
     let mut indices = HashMap::new();
     let mut rows = Vec::new();
-    for (at, mark, text) in lines {
+    for Line {
+        at,
+        mark,
+        text,
+        fault,
+    } in lines
+    {
         let parts = text.split_inclusive([':', ',', '(']).map(|phrase| {
             *indices.entry(phrase).or_insert_with(|| {
                 phrases.push(phrase);
                 phrases.len() - 1
             })
         });
-        rows.push(json!([at, mark, parts.collect::<Vec<_>>()]));
+        rows.push(json!([at, mark, parts.collect::<Vec<_>>(), fault]));
     }
     (phrases, rows)
 }

@@ -7,27 +7,22 @@ const view = {};
 const messagesDrawn = 3000, linesShown = 500, impactsShown = 8, spanMin = 10_000, right = 12, curveHeight = 70, letterWidth = 7;
 const states = ["alive", "suspect", "dead", "left", "unknown"];
 /* Where brief states share a pixel, the worst one is painted last. */
-const paintOrder = ["alive", "unknown", "left", "suspect", "dead"];
-/* In a small cluster, each lane has a row per observer, below a strip that shows whether the node is running. */
+const paintOrder = ["alive", "unknown", "down", "left", "suspect", "dead"];
+/* Nothing is drawn smaller than `sliver` pixels, and the pointer picks up brief events within `reach` pixels. */
+const sliver = 2, reach = 4;
+/* Faults spread over this many rows to make room for their labels. Beyond that, only bars that would collide open a row. */
+const labelledRows = 8, faultHeight = 16;
+/* Each lane starts with a strip that shows whether the node is running. In a small cluster, a row per observer follows. */
 const showsObservers = data.observers.length > 1, rowHeight = 14, activityHeight = 6, laneGap = 8;
 /* Each kind of status that nodes report about themselves gets a strip under every lane. */
 const statuses = Object.entries(data.statuses), statusHeight = showsObservers ? rowHeight : 7;
 /* The failure's label takes a row above the axis. */
 const axisTop = data.failure ? 22 : 0;
 
-const entries = data.entries.map(([at, kind, parts]) =>
-  [at, kind, `${(at / 1e6).toFixed(6).padStart(12)} ${parts.map((part) => data.phrases[part]).join("")}`]);
+const entries = data.entries.map(([at, kind, parts, fault]) =>
+  [at, kind, `${(at / 1e6).toFixed(6).padStart(12)} ${parts.map((part) => data.phrases[part]).join("")}`, data.faults[fault]]);
 
-/* Number the rows. Faults that share a row are drawn side by side. */
-const rows = [...new Set(data.faults.map((fault) => fault.row))];
-for (const fault of data.faults) fault.row = rows.indexOf(fault.row);
-
-/* When the next fault in the same row starts, which limits the space for each fault's label. */
-const nextInRow = new Map(), begun = [];
-for (const fault of [...data.faults].sort((one, other) => other.from - one.from)) {
-  nextInRow.set(fault, begun[fault.row] ?? Infinity);
-  begun[fault.row] = fault.from;
-}
+const faultsInOrder = data.faults.toSorted((one, other) => one.from - other.from);
 
 function make(parent, tag, attributes = {}, text = null) {
   const element = parent.namespaceURI === svgSpace || tag === "svg"
@@ -46,14 +41,19 @@ const lettersIn = (pixels) => Math.floor(pixels / letterWidth);
 const short = (text, length) =>
   (text.length > length ? `${text.slice(0, (length - 1) >> 1)}…${text.slice(-(length >> 1))}` : text);
 
+const hits = (fault, node) => !fault.nodes.length || fault.nodes.includes(node);
+const emptyPaths = () => Object.fromEntries(paintOrder.map((state) => [state, ""]));
+
+const valueAt = (steps, at) => steps[indexAt(steps, at)];
+
 /* Binary-searches the sorted `steps` for the one in effect at time `at`. */
-function valueAt(steps, at) {
+function indexAt(steps, at) {
   let low = 0, high = steps.length;
   while (high - low > 1) {
     const middle = (low + high) >> 1;
     if (steps[middle][0] <= at) low = middle; else high = middle;
   }
-  return steps[low];
+  return low;
 }
 
 function header() {
@@ -133,7 +133,7 @@ function legend() {
     item.append(text);
   }
   byId("guide").textContent = "Each lane shows how the other nodes see this node" +
-    (showsObservers ? ", one row per observer." : ". Mixed colours mean they disagree.") +
+    (showsObservers ? ", one row per observer, which is grey while that observer isn't running." : ". Mixed colours mean they disagree.") +
     (statuses.length ? ` Below that is its own view of its ${statuses.map(([kind]) => kind).join(" and ")}.` : "");
   if (data.merge_window) {
     byId("merged").hidden = false;
@@ -151,16 +151,54 @@ function layout() {
   const letters = showsObservers ? Math.max(2 * longest + 3, ...statuses.map(([kind]) => kind.length - 1)) : longest;
   const left = Math.min(.4 * width, Math.max(width < 600 ? 64 : 110, 20 + letterWidth * letters));
   const nameLetters = showsObservers ? Math.floor((lettersIn(left - 16) - 3) / 2) : lettersIn(left - 12);
-  const body = showsObservers ? activityHeight + rowHeight * (count - 1) : count <= 12 ? 29 : 17;
-  const lane = body + statusHeight * statuses.length + (showsObservers ? laneGap : 3);
-  const curve = axisTop + 36 + 16 * rows.length;
-  const lanes = curve + curveHeight + 16;
+  const body = activityHeight + (showsObservers ? rowHeight * (count - 1) : count <= 12 ? 24 : 12);
+  const lane = body + statusHeight * statuses.length + (showsObservers ? laneGap : 2);
   const span = view.to - view.from;
   const x = (at) => left + (width - left - right) * (at - view.from) / span;
   const at = (pixel) => view.from + span * (pixel - left) / (width - left - right);
+  const faultRows = packFaults(x, width);
+  const curve = axisTop + 36 + faultHeight * faultRows.length;
+  const lanes = curve + curveHeight + 16;
   const top = (node) => lanes + lane * data.lane_order.indexOf(node);
   const label = (node) => short(nameOf(node), Math.max(3, nameLetters));
-  return { width, left, body, lane, curve, lanes, top, x, at, label, bottom: lanes + lane * count };
+  return { width, left, body, lane, faultRows, curve, lanes, top, x, at, label, bottom: lanes + lane * count };
+}
+
+/* Turns the faults in view into bars. Repetitions of a fault share a bar if there is no room between them. */
+function faultBars(x) {
+  const bars = [], latest = new Map();
+  for (const fault of faultsInOrder) {
+    const { text, from, to } = fault;
+    if ((to ?? data.end) < view.from || from > view.to) continue;
+    const start = x(Math.max(from, view.from)), end = Math.max(start + sliver, x(Math.min(to ?? data.end, view.to)));
+    const key = `${text} ${fault.nodes}`, previous = latest.get(key);
+    if (previous && previous.end > start && (previous.to ?? Infinity) <= from) {
+      Object.assign(previous, { to, end, times: previous.times + 1 });
+    } else {
+      bars.push({ ...fault, start, end, times: 1 });
+      latest.set(key, bars.at(-1));
+    }
+  }
+  return bars;
+}
+
+/* Arranges the bars in rows, so that none covers another. */
+function packFaults(x, width) {
+  const rows = [];
+  for (const bar of faultBars(x)) {
+    /* A label moves left if it would run off the chart. */
+    const labelWidth = letterWidth * bar.text.length;
+    const labelStart = Math.max(4, Math.min(bar.start + 4, width - right - labelWidth));
+    const roomy = rows.find((row) => row.at(-1).reserved + 4 <= Math.min(bar.start, labelStart));
+    const crowded = roomy || rows.length < labelledRows ? undefined : rows.findLast((row) => row.at(-1).end + 1 <= bar.start);
+    const row = roomy ?? crowded ?? rows[rows.push([]) - 1];
+    bar.labelStart = crowded ? bar.start + 4 : labelStart;
+    bar.labelEnd = width - right;
+    bar.reserved = Math.max(bar.end, bar.labelStart + labelWidth);
+    if (crowded) row.at(-1).labelEnd = bar.start - 4;
+    row.push(bar);
+  }
+  return rows;
 }
 
 function draw() {
@@ -168,12 +206,13 @@ function draw() {
   const geometry = layout();
   const focused = document.activeElement.dataset.node;
   chart.replaceChildren();
+  byId("pointer").textContent = "";
   const svg = make(chart, "svg", { width: geometry.width, height: geometry.bottom + 6, role: "group",
     "aria-label": "Faults, convergence and node states over time" });
   drawAxis(svg, geometry);
   drawCurve(svg, geometry);
   /* Faults are drawn first so that their bands don't tint the lanes. */
-  data.faults.forEach((fault) => drawFault(svg, geometry, fault));
+  geometry.faultRows.forEach((bars, row) => bars.forEach((bar) => drawFault(svg, geometry, bar, row)));
   data.lane_order.forEach((node) => drawLane(svg, geometry, node));
   drawMessages(svg, geometry);
   drawFailure(svg, geometry);
@@ -198,22 +237,16 @@ function drawAxis(svg, geometry) {
   }
 }
 
-function drawFault(svg, geometry, fault) {
-  const to = fault.to ?? data.end;
-  if (to < view.from || fault.from > view.to) return;
-  const from = Math.max(geometry.left, geometry.x(fault.from));
-  const width = Math.max(2, geometry.x(Math.min(to, view.to)) - from);
-  const y = axisTop + 20 + 16 * fault.row;
-  const bar = make(svg, "rect", { class: "bar", x: from, y, width, height: 13, rx: 2 });
-  make(bar, "title", {}, `${fault.text}, ${seconds(fault.from)} to ${fault.to === null ? "the end" : seconds(to)}`);
-  /* The label ends before the row's next fault. A row's first label can move left to make room. */
-  const limit = Math.min(geometry.width - right, geometry.x(nextInRow.get(fault))) - 4;
-  const start = fault.from === begun[fault.row] ? Math.max(4, Math.min(from + 4, limit - letterWidth * fault.text.length)) : from + 4;
-  const letters = lettersIn(limit - start + 1);
-  if (letters >= Math.min(fault.text.length, 20)) make(svg, "text", { x: start, y: y + 11 }, short(fault.text, letters));
-  const touched = fault.nodes.length ? fault.nodes : [...data.nodes.keys()];
+function drawFault(svg, geometry, bar, row) {
+  const x = bar.start, width = bar.end - x, y = axisTop + 20 + faultHeight * row;
+  const times = bar.times > 1 ? `, ${bar.times} times` : "";
+  const rect = make(svg, "rect", { class: "bar", x, y, width, height: 13, rx: 2 });
+  make(rect, "title", {}, `${bar.text}${times}, ${seconds(bar.from)} to ${bar.to === null ? "the end" : seconds(bar.to)}`);
+  const letters = lettersIn(bar.labelEnd - bar.labelStart + 1);
+  if (letters >= Math.min(bar.text.length, 20)) make(svg, "text", { x: bar.labelStart, y: y + 11 }, short(bar.text, letters));
+  const touched = bar.nodes.length ? bar.nodes : [...data.nodes.keys()];
   for (const node of data.nodes.length > 200 ? [] : touched) {
-    make(svg, "rect", { class: "band", x: from, y: geometry.top(node), width, height: geometry.lane });
+    make(svg, "rect", { class: "band", x, y: geometry.top(node), width, height: geometry.lane });
   }
 }
 
@@ -242,18 +275,17 @@ function drawCurve(svg, geometry) {
 function drawLane(svg, geometry, node) {
   const top = geometry.top(node);
   const name = make(svg, "text", { class: data.failure?.node === node ? "name failing" : "name", x: 4,
-    y: top + (showsObservers ? activityHeight + 11 : 14), "data-node": node, "aria-label": nameOf(node),
+    y: top + activityHeight + 11, "data-node": node, "aria-label": nameOf(node),
     "aria-pressed": view.node === node, tabindex: 0, role: "button" }, geometry.label(node));
   name.addEventListener("keydown", (event) => {
     if (event.key !== "Enter" && event.key !== " ") return;
     event.preventDefault();
     choose(node);
   });
-  if (showsObservers) drawObserverRows(svg, geometry, node, top);
-  else drawStackedStates(svg, geometry, node, top);
-  const activityStrip = showsObservers ? activityHeight - 1 : geometry.body / 4;
+  if (showsObservers) drawObserverRows(svg, geometry, node, top + activityHeight);
+  else drawStackedStates(svg, geometry, node, top + activityHeight);
   eachSpan(geometry, data.activities[node], (x, width, [, activity]) => {
-    if (activity !== "up") make(svg, "rect", { class: activity, x, y: top, width, height: activityStrip });
+    if (activity !== "up") make(svg, "rect", { class: activity, x, y: top, width, height: activityHeight - 1 });
   });
   statuses.forEach(([kind, nodes], row) => {
     drawStatus(svg, geometry, node, kind, nodes[node], top + geometry.body + statusHeight * row + 1);
@@ -265,12 +297,14 @@ function drawRowLabel(svg, geometry, kind, y, text) {
 }
 
 function drawObserverRows(svg, geometry, node, top) {
-  const paths = Object.fromEntries(states.map((state) => [state, ""]));
-  let y = top + activityHeight;
+  const paths = emptyPaths();
+  let y = top;
   data.observers[node].forEach((steps, observer) => {
     if (observer === node) return;
     drawRowLabel(svg, geometry, "observer", y, `by ${geometry.label(observer)}`);
-    eachSpan(geometry, steps, (x, width, [, state]) => { paths[state ?? "unknown"] += `M${x},${y}h${width}v${rowHeight - 1}H${x}z`; });
+    const paint = (state, x, width) => { paths[state] += `M${x},${y}h${width}v${rowHeight - 1}H${x}z`; };
+    eachSpan(geometry, steps, (x, width, [, state]) => paint(state ?? "unknown", x, width));
+    eachSpan(geometry, data.activities[observer], (x, width, [, activity]) => { if (activity === "down") paint(activity, x, width); });
     y += rowHeight;
   });
   for (const state of paintOrder) if (paths[state]) make(svg, "path", { class: state, d: paths[state] });
@@ -278,14 +312,14 @@ function drawObserverRows(svg, geometry, node, top) {
 
 /* Divides a lane's height by how many observers see the node in each state. */
 function drawStackedStates(svg, geometry, node, top) {
-  const paths = Object.fromEntries(states.map((state) => [state, ""]));
+  const paths = emptyPaths(), height = geometry.body - activityHeight;
   eachSpan(geometry, data.lanes[node], (x, width, [, seen]) => {
     const observers = seen.reduce((sum, count) => sum + count, 0);
     let y = top;
     seen.forEach((count, state) => {
       if (!count) return;
-      const part = geometry.body * count / observers;
-      paths[states[state]] += `M${x},${y}h${width}v${part}H${x}z`;
+      const part = height * count / observers, drawn = Math.max(sliver, part);
+      paths[states[state]] += `M${x},${Math.min(y, top + height - drawn)}h${width}v${drawn}H${x}z`;
       y += part;
     });
   });
@@ -301,15 +335,14 @@ function drawStatus(svg, geometry, node, kind, steps, y) {
   eachSpan(geometry, data.activities[node], (x, width, [, activity]) => { if (activity === "paused") strip(activity, x, width); });
 }
 
-/* Calls `take` with the position and width of each visible step. A step that began just as the run
-   stopped may be what failed it, so even that one gets a sliver. */
+/* Calls `take` with the position and width of each visible step, including those that took no time. A step that began
+   just as the run stopped may be what failed it, so it reaches out from under the failure's line. */
 function eachSpan(geometry, steps, take) {
   steps.forEach((step, index) => {
-    const isLast = index + 1 === steps.length;
-    const from = Math.max(view.from, step[0]), to = Math.min(view.to, isLast ? data.end : steps[index + 1][0]);
-    const isFinal = isLast && to === data.end;
-    if (from >= to && !isFinal) return;
-    const width = Math.max(isFinal ? 4 : 1, geometry.x(to) - geometry.x(from));
+    const [start] = step, end = steps[index + 1]?.[0] ?? data.end;
+    const from = Math.max(view.from, start), to = Math.min(view.to, end);
+    if (from > to || (from === to && start < end)) return;
+    const width = Math.max(start === data.end ? 3 * sliver : sliver, geometry.x(to) - geometry.x(from));
     take(geometry.x(to) - width, width, step);
   });
 }
@@ -368,7 +401,7 @@ function listen(svg, geometry) {
     data.lane_order[Math.floor((event.clientY - svg.getBoundingClientRect().top - geometry.lanes) / geometry.lane)];
   const endDrag = () => { selection?.remove(); start = selection = null; };
   svg.addEventListener("pointerdown", (event) => {
-    point(geometry.at(pointerX(event)), nodeUnder(event));
+    point(geometry, pointerX(event), nodeUnder(event));
     if (event.button !== 0 || offsetX(event) < geometry.left) return;
     endDrag();
     /* Keep receiving events when the drag leaves the chart. */
@@ -380,7 +413,7 @@ function listen(svg, geometry) {
     const now = pointerX(event);
     selection?.setAttribute("x", Math.min(start, now));
     selection?.setAttribute("width", Math.abs(now - start));
-    point(geometry.at(now), nodeUnder(event));
+    point(geometry, now, nodeUnder(event));
   });
   svg.addEventListener("pointerup", (event) => {
     const from = start, now = pointerX(event);
@@ -389,40 +422,63 @@ function listen(svg, geometry) {
   });
   svg.addEventListener("pointercancel", endDrag);
   svg.addEventListener("click", (event) => {
-    if (offsetX(event) < geometry.left && nodeUnder(event) !== undefined) choose(nodeUnder(event));
+    /* The second half of a double click would undo the first. */
+    if (event.detail < 2 && offsetX(event) < geometry.left && nodeUnder(event) !== undefined) choose(nodeUnder(event));
   });
-  svg.addEventListener("dblclick", showAll);
+  svg.addEventListener("dblclick", (event) => { if (offsetX(event) >= geometry.left) showAll(); });
 }
 
 function choose(node) {
   go({ node: view.node === node ? null : node, transcript: true });
 }
 
-function point(near, node) {
+/* Returns a lane's state at `at`, unless a worse one came and went between `from` and `to`. */
+function worstStep(steps, at, from, to) {
+  const compare = ([, one], [, other]) =>
+    ["dead", "suspect", "left"].map((state) => states.indexOf(state)).map((index) => one[index] - other[index]).find(Boolean) ?? 0;
+  const nearby = steps.slice(indexAt(steps, from - 1), indexAt(steps, to) + 2);
+  const brief = nearby.filter(([start], index) => start >= from && (nearby[index + 1]?.[0] ?? data.end) <= to);
+  return brief.reduce((worst, step) => (compare(step, worst) > 0 ? step : worst), [at, valueAt(steps, at)[1]]);
+}
+
+/* Describes the moment at the pixel `x`. One pixel can span seconds, so this snaps to a nearby failure or brief death. */
+function point(geometry, x, node) {
+  const [from, to] = [Math.max(view.from, geometry.at(x - reach)), Math.min(view.to, geometry.at(x + reach))].map(Math.round);
+  const isAtFailure = data.failure !== null && from <= data.failure.at && data.failure.at <= to;
   /* Round first, so that the text is true of the very time that it names. */
   const unit = view.to - view.from > 1e6 ? 1000 : 1;
-  const at = Math.min(view.to, Math.max(view.from, Math.round(near / unit) * unit));
+  const near = isAtFailure ? data.failure.at : Math.min(to, Math.max(from, Math.round(geometry.at(x) / unit) * unit));
+  const [at, seen] = node === undefined ? [near] : worstStep(data.lanes[node], near, ...(isAtFailure ? [near, near] : [from, to]));
   const [, perMille] = valueAt(data.curve, at);
-  let text = `${seconds(at, 6)}: ${perMille === null ? "no node is running" : `${perMille / 10} % of views are correct`}`;
-  if (node !== undefined) {
-    const [, [alive, suspect, dead, gone, unknown]] = valueAt(data.lanes[node], at);
-    const activity = { up: "running", down: "not running", paused: "paused" }[valueAt(data.activities[node], at)[1]];
-    text += `; ${nameOf(node)} is ${activity}, seen as alive by ${alive}, suspect by ${suspect}, dead by ${dead} and left by ${gone}`;
-    if (unknown) text += `, and unknown to ${unknown}`;
-    for (const [kind, nodes] of activity === "running" ? statuses : []) {
-      const [, value] = valueAt(nodes[node], at);
-      if (value) text += `; ${describeStatus(kind, value)}`;
-    }
+  const share = perMille === null ? "no node is running" : `${perMille / 10} % of views are correct`;
+  const lines = [`${seconds(at, 6)}: ${share}${seen ? `; ${describeNode(node, at, seen)}` : ""}`];
+  const isNamed = (fault) => {
+    const end = fault.to ?? Infinity;
+    return (fault.from <= at && at < end) || (from <= fault.from && end <= to);
+  };
+  const faults = new Set(faultsInOrder.filter(isNamed).map((fault) => fault.text));
+  if (faults.size) lines.push(`${faults.size > 1 ? "Faults" : "Fault"}: ${[...faults].join(" · ")}`);
+  if (isAtFailure) lines.push(`Failed: ${data.failure.message.split("\n")[0]}`);
+  byId("pointer").textContent = lines.join("\n");
+}
+
+function describeNode(node, at, [alive, suspect, dead, gone, unknown]) {
+  const activity = { up: "running", down: "not running", paused: "paused" }[valueAt(data.activities[node], at)[1]];
+  let text = `${nameOf(node)} is ${activity}, seen as alive by ${alive}, suspect by ${suspect}, dead by ${dead} and left by ${gone}`;
+  if (unknown) text += `, and unknown to ${unknown}`;
+  for (const [kind, nodes] of activity === "running" ? statuses : []) {
+    const [, value] = valueAt(nodes[node], at);
+    if (value) text += `; ${describeStatus(kind, value)}`;
   }
-  byId("pointer").textContent = text;
+  return text;
 }
 
 function list() {
   const word = view.search.trim().toLowerCase();
   const name = view.node === null ? null : nameOf(view.node);
-  const isAbout = (line) => name === null || line.split(/[^\w.-]+/).includes(name);
-  const lines = entries.filter(([at, , line]) => at >= view.from && at <= view.to &&
-    (!word || line.toLowerCase().includes(word)) && isAbout(line));
+  const isAbout = (line, fault) => name === null || (fault ? hits(fault, view.node) : line.split(/[^\w.-]+/).includes(name));
+  const lines = entries.filter(([at, , line, fault]) => at >= view.from && at <= view.to &&
+    (!word || line.toLowerCase().includes(word)) && isAbout(line, fault));
   /* Keep the lines that led up to the failure. */
   const showsLast = data.failure && data.failure.at >= view.from && data.failure.at <= view.to;
   const shown = showsLast ? lines.slice(-linesShown) : lines.slice(0, linesShown);
@@ -476,7 +532,8 @@ document.addEventListener("keydown", (event) => {
 document.addEventListener("keyup", (event) => { if (keys[event.key]) recordView(); });
 /* The keyboard's counterpart to hovering describes a lane at the end of the visible range. */
 byId("chart").addEventListener("focusin", ({ target }) => {
-  if (target.dataset.node) point(view.to, Number(target.dataset.node));
+  const geometry = layout();
+  if (target.dataset.node) point(geometry, geometry.x(view.to), Number(target.dataset.node));
 });
 byId("messages").addEventListener("change", ({ target }) => go({ messages: target.checked }));
 /* Searching and folding the transcript are too minor to get history entries of their own. */

@@ -5,7 +5,7 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use super::series::TimeSeries;
+use super::series::{Severity, TimeSeries};
 use super::views::{ClusterViews, StateCounts};
 use super::{entries_until, micros};
 use crate::model::nodes::NodeId;
@@ -156,13 +156,13 @@ impl ViewSeries {
             let remaining = 20.0 * (end - at) as f64 / end.max(1) as f64;
             (merge_window as f64 * remaining.min(1.0)) as u64
         };
-        let merge_row = |row: &TimeSeries<_>| row.merged(window, state_severity);
+        let merge_row = |row: &TimeSeries<_>| row.merged(window);
         let merge_rows = |rows: &Vec<_>| rows.iter().map(merge_row).collect();
-        let merge_lane = |lane: &TimeSeries<_>| lane.merged(window, counts_severity);
+        let merge_lane = |lane: &TimeSeries<_>| lane.merged(window);
         Self {
             lanes: self.lanes.iter().map(merge_lane).collect(),
             observers: self.observers.iter().map(merge_rows).collect(),
-            convergence: self.convergence.merged(window, Reverse),
+            convergence: self.convergence.merged(window),
             merge_window,
         }
     }
@@ -174,18 +174,41 @@ impl ViewSeries {
     }
 }
 
-const fn state_severity(state: Option<MemberState>) -> u8 {
-    match state {
-        Some(MemberState::Dead) => 4,
-        Some(MemberState::Suspect) => 3,
-        Some(MemberState::Left) => 2,
-        None => 1,
-        Some(_) => 0,
+impl Severity for Option<MemberState> {
+    fn severity(self) -> impl Ord {
+        match self {
+            Some(MemberState::Dead) => 4,
+            Some(MemberState::Suspect) => 3,
+            Some(MemberState::Left) => 2,
+            None => 1,
+            Some(_) => 0,
+        }
     }
 }
 
-const fn counts_severity([_, suspect, dead, left, unknown]: StateCounts) -> [u32; 4] {
-    [dead, suspect, left, unknown]
+impl Severity for StateCounts {
+    fn severity(self) -> impl Ord {
+        let [_, suspect, dead, left, unknown] = self;
+        [dead, suspect, left, unknown]
+    }
+}
+
+impl Severity for ProcessState {
+    fn severity(self) -> impl Ord {
+        (self == Self::Down, self == Self::Paused)
+    }
+}
+
+/// The share of correct records.
+impl Severity for Option<usize> {
+    fn severity(self) -> impl Ord {
+        Reverse(self)
+    }
+}
+
+/// Statuses are only labels to the report, so they all rank the same.
+impl Severity for &str {
+    fn severity(self) -> impl Ord {}
 }
 
 #[cfg(test)]

@@ -10,7 +10,7 @@ use MemberState::{Alive, Dead, Left, Suspect};
 
 const SECOND: u64 = 1_000_000;
 
-fn value_at<T: Copy + PartialEq>(series: &TimeSeries<T>, micros: u64) -> T {
+fn value_at<T: Severity>(series: &TimeSeries<T>, micros: u64) -> T {
     let step = series.steps().iter().rfind(|(at, _)| *at <= micros);
     step.expect("the series should start at time 0").1
 }
@@ -33,6 +33,17 @@ fn chaotic_run(seed: u64) -> (Transcript, u64) {
         2 + seed % 9
     );
     simulate(&scenario, seed)
+}
+
+/// Restarts a node of a small or large cluster, with a downtime of 0 to 300 ms.
+fn brief_restarts() -> impl Iterator<Item = (Transcript, u64)> {
+    zip((0..=300).step_by(25), [3, 9].into_iter().cycle()).map(|(down, nodes)| {
+        let scenario = format!(
+            "duration: 8s\nnodes: {{count: {nodes}}}\n\
+             timeline: [{{at: 5s, restart: {{nodes: n2, down: {down}ms}}}}]"
+        );
+        simulate(&scenario, down)
+    })
 }
 
 /// The cluster at one moment, worked out from the transcript without any running totals.
@@ -117,8 +128,8 @@ impl<'t> Snapshot<'t> {
 
 #[test]
 fn charts_match_the_transcript_around_every_entry() {
-    for seed in 0..18 {
-        let (transcript, end) = chaotic_run(seed);
+    for (transcript, end) in (0..18).map(chaotic_run).chain(brief_restarts()) {
+        let seed = transcript.seed();
         let views = ChartSeries::new(&transcript, end).views;
         assert_eq!(views.merge_window, 0, "seed {seed}");
         let entries = transcript.entries().iter();
@@ -140,9 +151,44 @@ fn charts_match_the_transcript_around_every_entry() {
     }
 }
 
+/// Returns whether `is_wanted` matches a step that begins at `at`, or was in effect until then.
+fn is_drawn<T: Severity>(series: &TimeSeries<T>, at: u64, is_wanted: impl Fn(T) -> bool) -> bool {
+    let mut steps = series.steps().iter();
+    is_wanted(value_at(series, at.saturating_sub(1)))
+        || steps.any(|(from, value)| *from == at && is_wanted(*value))
+}
+
+#[test]
+fn every_death_is_charted_however_brief() {
+    let mut count = 0;
+    for (transcript, end) in brief_restarts().chain((0..9).map(chaotic_run)) {
+        let exact = ChartSeries::exact(&transcript, end).views;
+        let mut deaths: Vec<_> = transcript.changes().collect();
+        deaths.retain(|change| change.to.state == Dead);
+        count += deaths.len();
+        for views in [
+            &exact,
+            &exact.merged(1_000, end),
+            &exact.merged(SECOND, end),
+        ] {
+            for death in &deaths {
+                let (at, subject) = (micros(transcript.elapsed(death.at)), death.subject.index());
+                let place = format!("{death:?} with seed {}", transcript.seed());
+                let is_dead = |[_, _, dead, ..]: StateCounts| dead > 0;
+                assert!(is_drawn(&views.lanes[subject], at, is_dead), "{place}");
+                if let Some(rows) = views.observers.get(subject) {
+                    let row = &rows[death.observer.index()];
+                    assert!(is_drawn(row, at, |state| state == Some(Dead)), "{place}");
+                }
+            }
+        }
+    }
+    assert!(count > 100, "only {count} deaths were checked");
+}
+
 /// Checks that `merged` never looks better than `exact`, and only shows values from nearby.
 #[track_caller]
-fn assert_keeps_worst<T: Copy + Debug + PartialEq, S: Ord>(
+fn assert_keeps_worst<T: Debug + Severity, S: Ord>(
     [exact, merged]: [&TimeSeries<T>; 2],
     window: u64,
     severity: impl Fn(T) -> S,

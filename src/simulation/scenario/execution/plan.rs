@@ -64,8 +64,6 @@ pub struct TimelineSpan {
 /// A node fault as shown in a report. Times are relative to the start of the run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FaultSpan {
-    /// The chart row. Spans in the same row are drawn side by side.
-    pub row: String,
     /// A description of the fault.
     pub text: String,
     /// When the fault begins.
@@ -251,7 +249,7 @@ impl RunPlan {
             }
         }
         let to = ends_after.map(|ends_after| at + ends_after);
-        let fault_span = fault_span(number, &part.what, &nodes, at, to);
+        let fault_span = fault_span(&part.what, &nodes, at, to);
         self.planned_faults
             .extend(PlannedFault::new(number, &part.what, &fault_span, &actions));
         if !matches!(actions.first(), None | Some((_, FaultAction::AddRule(..)))) {
@@ -332,7 +330,6 @@ fn split_entry(
 
 /// Describes a fault for the report.
 fn fault_span(
-    entry: usize,
     fault: &FaultSpec,
     nodes: &[NodeId],
     from: Duration,
@@ -346,7 +343,6 @@ fn fault_span(
         .map(|node| format!("n{}", node_number(*node)))
         .collect();
     FaultSpan {
-        row: format!("{name} of entry {entry}"),
         text: format!("{name} {}", list_names(names.iter().map(String::as_str))),
         from,
         to,
