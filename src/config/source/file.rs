@@ -23,20 +23,11 @@ const FILE_LEN_MAX: u64 = 16 << 20;
 ///
 /// # Errors
 ///
-/// Returns an error if the file can't be read, is larger than 16 MiB or loses a key in decoding.
+/// Returns an error if the file can't be read, is larger than 16 MiB or mixes encodings.
 pub fn read_text(file: &Path) -> io::Result<String> {
     let bytes = read_limited(&File::open(file)?, FILE_LEN_MAX)?;
-    let text = decode_text(&bytes);
-    // If a UTF-16 file's last line has no line break, appended UTF-8 just extends its comment or
-    // value, so the YAML stays valid.
-    let contains = |root: &&[u8]| bytes.windows(root.len()).any(|it| it == *root);
-    let roots: [&[u8]; 2] = [b"zeebe", b"management"];
-    if matches!(bytes[..], [0xff, 0xfe, ..] | [0xfe, 0xff, ..]) && roots.iter().any(contains) {
-        let cause = "this UTF-16 file has text appended in another encoding; convert each part to \
-                     UTF-8 and join them again";
-        return Err(io::Error::new(io::ErrorKind::InvalidData, cause));
-    }
-    Ok(text)
+    let text = decode_text(&bytes).map_err(|it| io::Error::new(io::ErrorKind::InvalidData, it))?;
+    Ok(text.to_string())
 }
 
 impl SourceReader<'_> {

@@ -6,8 +6,6 @@ pub(super) const SPECIAL_SPACE: &str = "found a no-break or other special space,
     web page; replace them all with ordinary spaces";
 const ASSIGNMENT: &str = "this looks like a .properties or .env file; write `name: value`, or \
     export the lines as environment variables";
-const ENCODING: &str = "this looks like UTF-16 without a byte order mark, or text appended in \
-    another encoding; save the file as UTF-8";
 
 /// Appends the likely cause to an error `message` about `text`, if there is one.
 #[must_use]
@@ -24,14 +22,12 @@ pub(super) fn cause(line: &str) -> Option<&'static str> {
     let is_name =
         |name: &str| name.starts_with(|c: char| c.is_ascii_alphabetic()) && !name.contains(':');
     let mut parts = line.trim_ascii_start().split([':', '-']);
-    if line.trim_ascii_start().starts_with('#') && !line.contains('\0') {
+    if line.trim_ascii_start().starts_with('#') {
         None
     } else if parts.any(|part| part.starts_with(is_special_space)) {
         Some(SPECIAL_SPACE)
     } else if line.split_once('=').is_some_and(|(name, _)| is_name(name)) {
         Some(ASSIGNMENT)
-    } else if line.contains('\0') || line.starts_with(|c: char| !c.is_ascii()) {
-        Some(ENCODING)
     } else {
         None
     }

@@ -304,15 +304,12 @@ fn line_appended_in_another_encoding_is_refused() {
 
 #[test]
 fn setting_appended_to_unterminated_utf16_line_is_refused() {
-    let file = tempfile::NamedTempFile::new().unwrap();
     for start in ["\u{feff}# note", "\u{feff}a: b"] {
-        let utf16 = start.encode_utf16().flat_map(u16::to_le_bytes);
-        fs::write(&file, Vec::from_iter(utf16.chain(CLEAN.bytes()))).unwrap();
-        let error = load(Role::Broker, Some(file.path()), std::iter::empty()).unwrap_err();
-        assert!(
-            format!("{error:?}").contains("another encoding"),
-            "{error:?}"
-        );
+        for appended in [CLEAN, "\n      token: 8d6bff1b\n"] {
+            let utf16 = start.encode_utf16().flat_map(u16::to_le_bytes);
+            let error = node_id(Vec::from_iter(utf16.chain(appended.bytes()))).unwrap_err();
+            assert!(error.contains("another encoding"), "{error}");
+        }
     }
 }
 
@@ -365,7 +362,7 @@ fn file_that_only_resembles_yaml_is_named() {
             ":1:1",
             ".env",
         ),
-        (without_mark, "line 1", "UTF-16"),
+        (without_mark, "byte order mark", "UTF-16"),
         (
             b"zeebe.broker.cluster.clusterName: \xfc".into(),
             ":1:35",

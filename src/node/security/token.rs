@@ -201,7 +201,10 @@ fn check_not_weakened(token: &Token, current: &Token) -> Result<(), TokenLoadErr
 fn read(path: &Path) -> Result<Zeroizing<String>, TokenLoadError> {
     let file = path.to_owned();
     match File::open(path).and_then(|open| read_limited(&open, FILE_LEN_MAX as u64)) {
-        Ok(bytes) => Ok(Zeroizing::new(decode_text(&bytes))),
+        Ok(bytes) => decode_text(&bytes).map_err(|source| TokenLoadError::Unusable {
+            file: Some(file),
+            source: source.into(),
+        }),
         Err(source) if source.kind() == io::ErrorKind::FileTooLarge => {
             Err(TokenLoadError::Unusable {
                 file: Some(file),
@@ -302,7 +305,12 @@ mod tests {
         let units = "\u{feff}51c07ae9d3b8f2640a\r\n".encode_utf16();
         let utf16: Vec<u8> = units.flat_map(u16::to_le_bytes).collect();
         let file = tempfile::NamedTempFile::new().unwrap();
-        for parts in [[&utf8[..], &utf16[2..]], [&utf16, &utf8]] {
+        let commented = [&utf16[..], b"#\0"].concat();
+        for parts in [
+            [&utf8[..], &utf16[2..]],
+            [&utf16, &utf8],
+            [&commented, &utf8],
+        ] {
             std::fs::write(&file, parts.concat()).unwrap();
             let error = TokenSource::File(file.path().to_owned()).read();
             assert!(error.unwrap_err().remedy().unwrap().contains("UTF-8"));

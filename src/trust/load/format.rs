@@ -1,8 +1,7 @@
 //! Detects a file's actual format, to explain why it couldn't be loaded.
 
-use phalanx_common::{decode_text, elide};
+use phalanx_common::{EncodingError, decode_text, elide};
 use x509_parser::asn1_rs::Tag;
-use zeroize::Zeroizing;
 
 use crate::x509::certificate::ParsedCertificate;
 use crate::x509::der::DerFields;
@@ -10,7 +9,7 @@ use crate::x509::pem;
 
 /// Describes what a file contains, for use when it lacks the expected PEM block or isn't PKCS#12.
 pub(crate) fn describe_format(bytes: &[u8]) -> String {
-    let text = Zeroizing::new(decode_text(bytes));
+    let text = decode_text(bytes).unwrap_or_else(EncodingError::into_lossy);
     let blocks = pem::blocks(text.as_bytes()).unwrap_or_default();
     let labels: Vec<&str> = blocks.iter().map(|block| block.label).collect();
     let format = match bytes {
@@ -23,7 +22,7 @@ pub(crate) fn describe_format(bytes: &[u8]) -> String {
                 elide(&labels.join(", "))
             );
         }
-        [0xfe, 0xed, 0xfe, 0xed, ..] | [0xce, 0xce, 0xce, 0xce, ..] => {
+        _ if is_java_key_store(bytes) => {
             "the file is a Java key store (JKS), which keytool can convert to PKCS#12"
         }
         _ if is_inline_pem_or_der(&text) => "the file is base64-encoded and must be decoded first",
@@ -82,6 +81,18 @@ impl DerFormat {
             Self::Unknown => "the file contains unrecognised DER data",
         }
     }
+}
+
+/// Returns whether `bytes` are in one of the binary formats that [`describe_format`] can name.
+pub(crate) fn is_binary(bytes: &[u8]) -> bool {
+    is_java_key_store(bytes) || DerFormat::detect(bytes).is_some()
+}
+
+const fn is_java_key_store(bytes: &[u8]) -> bool {
+    matches!(
+        bytes,
+        [0xfe, 0xed, 0xfe, 0xed, ..] | [0xce, 0xce, 0xce, 0xce, ..]
+    )
 }
 
 pub(crate) fn is_pkcs7(der: &[u8]) -> bool {

@@ -4,7 +4,7 @@ use std::fs::{File, Metadata};
 use std::io;
 use std::path::{Path, PathBuf};
 
-use phalanx_common::{decode_text, escape_line, read_limited};
+use phalanx_common::{EncodingError, decode_text, escape_line, read_limited};
 use rustls::pki_types::CertificateDer;
 use zeroize::Zeroizing;
 
@@ -26,16 +26,20 @@ pub(crate) struct LoadedPem {
     bytes: Zeroizing<Vec<u8>>,
     /// The contents as text, which is meaningless if they are binary.
     text: Zeroizing<String>,
+    /// Whether the contents are binary or mix encodings.
+    is_garbled: bool,
 }
 
 impl LoadedPem {
     pub(crate) fn from_bytes(cert_source: CertSource, bytes: &[u8]) -> Self {
+        let text = decode_text(bytes);
         Self {
             cert_source,
             file: None,
             mode: None,
             bytes: Zeroizing::new(bytes.to_vec()),
-            text: unescape_newlines(Zeroizing::new(decode_text(bytes))),
+            is_garbled: text.is_err(),
+            text: unescape_newlines(text.unwrap_or_else(EncodingError::into_lossy)),
         }
     }
 
@@ -134,21 +138,19 @@ impl LoadedPem {
         }
     }
 
-    /// Fails if `count` finds more entries in the raw bytes than in the decoded text.
-    ///
-    /// PEM and revocation files allow free text around their entries. An entry that was appended in
-    /// another encoding would pass for such text, and be skipped.
-    pub(crate) fn check_entry_count(&self, count: fn(&[u8]) -> usize) -> Result<(), CertLoadError> {
-        let mut ascii = self.bytes.clone();
-        ascii.retain(|byte| *byte != 0);
-        if count(&ascii) > count(self.text.as_bytes()) {
+    /// Fails if the file mixes encodings, which could hide an entry.
+    pub(crate) fn check_encoding(&self) -> Result<(), CertLoadError> {
+        if self.is_garbled {
             return Err(self.error(CertLoadErrorKind::WrongEncoding));
         }
         Ok(())
     }
 
     pub(crate) fn blocks(&self) -> Result<Vec<PemBlock<'_>>, CertLoadError> {
-        self.check_entry_count(pem::block_count)?;
+        // A key store has been converted by now, and other binary formats get a better error.
+        if !format::is_binary(&self.bytes) {
+            self.check_encoding()?;
+        }
         pem::blocks(self.text.as_bytes()).map_err(|problem| self.error(problem))
     }
 

@@ -215,7 +215,7 @@ impl Entries {
         let text = input.text().replace("\r\n", "\n");
         let mut entries = Self {
             lines: BTreeMap::new(),
-            invalid: input.check_entry_count(hash_count).err(),
+            invalid: input.check_encoding().err(),
         };
         for (text, line) in text.split(['\n', '\r']).map(trim_line).zip(1..) {
             let is_comment = text.starts_with('#');
@@ -247,15 +247,10 @@ fn parse_entry(line: &str) -> Option<Fingerprint> {
     }
 }
 
+/// Returns whether `text` contains a run of at least 64 hex digits, ignoring colons.
 fn contains_hash(text: &str) -> bool {
-    hash_count(text.as_bytes()) > 0
-}
-
-/// Counts the runs of at least 64 hex digits, ignoring colons.
-fn hash_count(text: &[u8]) -> usize {
-    text.split(|byte| !byte.is_ascii_hexdigit() && *byte != b':')
-        .filter(|run| run.iter().filter(|byte| **byte != b':').count() >= 64)
-        .count()
+    text.split(|c: char| !c.is_ascii_hexdigit() && c != ':')
+        .any(|run| run.bytes().filter(|byte| *byte != b':').count() >= 64)
 }
 
 /// Parses a hex hash, allowing the colon separators that some tools print.

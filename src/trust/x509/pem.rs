@@ -167,12 +167,6 @@ pub(crate) fn blocks(text: &[u8]) -> Result<Vec<PemBlock<'_>>, PemError> {
     }
 }
 
-/// Counts the `BEGIN` markers in `text`.
-pub(crate) fn block_count(text: &[u8]) -> usize {
-    const BEGIN: &[u8] = b"-----BEGIN";
-    text.windows(BEGIN.len()).filter(|it| *it == BEGIN).count()
-}
-
 /// Fails if `part`, which must be a suffix of `before`, contains a damaged marker.
 fn check_between(before: &[u8], part: &[u8]) -> Result<(), PemError> {
     // The regex is slow, and most parts are plain base64, so rule those out cheaply first.
