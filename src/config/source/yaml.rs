@@ -10,6 +10,7 @@ use granit_parser::{Event, Parser, ScalarStyle, ScanError, Span, StrInput};
 
 use super::lookalike::{self, SPECIAL_SPACE, is_special_space};
 use crate::origin::FilePosition;
+use phalanx_common::trim_line;
 
 /// A node in a YAML tree.
 #[derive(Clone, Debug)]
@@ -89,13 +90,26 @@ pub fn document(text: &str) -> String {
             Ok(_) => {}
         }
     }
-    // Cut at the start of a line, to keep its indentation.
-    let [from, to] = [start, end].map(|marker| {
-        let before = &text[..marker?.byte_offset()?];
-        Some(before.trim_end_matches(|c| c != '\n' && c != '\r').len())
-    });
-    let skipped_lines = start.map_or(0, |marker| marker.line() - 1);
-    "\n".repeat(skipped_lines) + &text[from.unwrap_or(0)..to.unwrap_or(text.len())]
+    let [from, to] = [start, end].map(|it| Some(document_offset(&text[..it?.byte_offset()?])));
+    let (from, to) = (from.unwrap_or(0), to.unwrap_or(text.len()));
+    let skipped = text[..from].replace("\r\n", "\n");
+    "\n".repeat(skipped.matches(['\n', '\r']).count()) + &text[from..to]
+}
+
+/// Returns where a document begins, given the text `before` its first token. That is the start of
+/// the line, or of any directives such as `%TAG` above it.
+fn document_offset(before: &str) -> usize {
+    let before = before.trim_end_matches(|c| c != '\n' && c != '\r');
+    let (mut offset, mut line_start) = (before.len(), before.len());
+    for line in before.split_inclusive(['\n', '\r']).rev() {
+        line_start -= line.len();
+        match trim_line(line).chars().next() {
+            Some('%') if !line.starts_with([' ', '\t']) => offset = line_start,
+            Some('#') | None => {}
+            Some(_) => break,
+        }
+    }
+    offset
 }
 
 struct YamlTreeBuilder<'t> {

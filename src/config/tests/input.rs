@@ -331,6 +331,23 @@ fn empty_documents_are_skipped() {
 }
 
 #[test]
+fn directives_stay_with_their_document() {
+    const TAG: &str = "%TAG !y! tag:yaml.org,2002:\n";
+    let tagged = CLEAN.replace('2', "!y!int 2");
+    for (before, after, line) in [
+        (format!("{TAG}---\n"), String::new(), "6"),
+        (format!("%YAML 1.1\n{TAG}# a\n\n---\n"), String::new(), "9"),
+        (format!("---\n...\n{TAG}---\n"), String::new(), "8"),
+        (format!("{TAG}---\n"), format!("...\n{TAG}---\n"), "6"),
+    ] {
+        for line_break in ["\n", "\r\n", "\r"] {
+            let file = format!("{before}{tagged}{after}").replace('\n', line_break);
+            assert_eq!(node_id(&file), Ok((2, line.to_owned())), "{file:?}");
+        }
+    }
+}
+
+#[test]
 fn block_scalar_may_contain_special_spaces() {
     yaml::parse("note: |- # text\n  \u{3000}a\n\n  x:\u{a0}y\u{a0}# z\n").unwrap();
 }
