@@ -2,8 +2,9 @@
 //!
 //! A single table drives variable names, typo suggestions, `phalanx config env`, the node's
 //! configuration and the reference documentation. A row yields one key for each role that has it.
-//! Names and defaults follow Zeebe.
+//! Names and defaults follow Zeebe, and `camunda` lists the newer names for the same settings.
 
+pub(crate) mod camunda;
 mod key;
 mod row;
 #[rustfmt::skip]
@@ -34,6 +35,8 @@ pub(super) struct SettingKeyMatch {
     pub(super) key: &'static SettingKey,
     /// The element index, if the name refers to a list element.
     pub(super) index: Option<usize>,
+    /// Camunda's name for the setting, if that was used.
+    pub(super) alias: Option<&'static str>,
 }
 
 /// Returns every key, in documentation order.
@@ -57,10 +60,11 @@ pub fn keys_of(section: Role) -> impl Iterator<Item = &'static SettingKey> {
     keys().iter().filter(move |key| key.is_read_by(section))
 }
 
-/// Returns the key that a path or variable refers to, in any spelling.
+/// Returns the key that a path or variable refers to, in any spelling. Camunda's names serve both
+/// roles, and yield the broker's key if there is one.
 #[must_use]
 pub fn find_key(name: &str) -> Option<&'static SettingKey> {
-    find(name).map(|found| found.key)
+    find(name, Role::Broker).map(|found| found.key)
 }
 
 /// Returns every accepted name, including old aliases.
@@ -79,17 +83,20 @@ pub(super) fn names() -> &'static [SettingKeySpelling] {
 
 /// Looks up a path or a variable in any spelling. A list element is written as `list[0]`, `LIST_0`
 /// or `LIST_0_`.
-pub(super) fn find(name: &str) -> Option<SettingKeyMatch> {
+pub(super) fn find(name: &str, role: Role) -> Option<SettingKeyMatch> {
     static BY_NAME: LazyLock<BTreeMap<&str, &SettingKey>> =
         LazyLock::new(|| names().iter().map(|it| (&*it.normalized, it.key)).collect());
     let normalized = normalize(name);
     let list = normalized.trim_end_matches(|c: char| c.is_ascii_digit());
-    let key = *BY_NAME.get(list)?;
+    let (alias, key) = match camunda::find(list, role) {
+        Some((alias, key)) => (Some(alias), key),
+        None => (None, *BY_NAME.get(list)?),
+    };
     let index = match &normalized[list.len()..] {
         "" => None,
         digits => Some(digits.parse().ok().filter(|_| key.spec.is_list)?),
     };
-    Some(SettingKeyMatch { key, index })
+    Some(SettingKeyMatch { key, index, alias })
 }
 
 /// Returns the keys nested anywhere below `path`, which is empty for the top level.

@@ -24,6 +24,15 @@ const QUOTES: [(char, char); 4] = [('"', '"'), ('\'', '\''), ('“', '”'), ('�
 /// Parses a value that isn't blank, or reports why it is invalid.
 pub(super) fn setting(raw: &RawValue, diagnostics: &mut Diagnostics) -> Option<Setting> {
     let (key, source) = (raw.key, &raw.source);
+    if let Some(source) = raw.placeholder() {
+        let text = "contains a ${…} placeholder, which Phalanx does not expand";
+        let mut remedy = "use a literal value".to_owned();
+        if source.is_file() {
+            remedy += &format!(", or override it with {}", key.variable);
+        }
+        diagnostics.error(key, source, text, remedy);
+        return None;
+    }
     let texts: Vec<_> = raw.texts().take(ELEMENTS_MAX + 1).collect();
     if let Some(text) = exceeded_limit(key, &texts) {
         diagnostics.error(key, source, text, "shorten the list");

@@ -52,7 +52,7 @@ impl SourceReader<'_> {
     }
 
     fn read_variable(&mut self, name: &str, text: &str, source: &SettingSource) {
-        match schema::find(name) {
+        match schema::find(name, self.role) {
             Some(found) if found.key.spec.is_list && text.trim() == "[]" => {
                 self.read_value(found, "", ValueSyntax::EmptyList, source);
             }

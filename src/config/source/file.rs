@@ -43,7 +43,7 @@ impl SourceReader<'_> {
         });
         let settings = leaves
             .iter()
-            .filter(|leaf| schema::find(&leaf.path).is_some() || mapping_entry(leaf).is_some());
+            .filter(|leaf| schema::find_key(&leaf.path).is_some() || mapping_entry(leaf).is_some());
         let used: BTreeSet<_> = settings.map(|leaf| leaf.at).collect();
         let mut entry_indices = 0..;
         for leaf in &leaves {
@@ -65,10 +65,13 @@ impl SourceReader<'_> {
                 let found = SettingKeyMatch {
                     key,
                     index: index.flatten(),
+                    alias: None,
                 };
                 let pair = format!("{name}={}", leaf.text);
                 self.read_value(found, &pair, ValueSyntax::Scalar, &source);
-            } else if let Some(found) = schema::find(&leaf.path).filter(|_| !is_bare_number) {
+            } else if let Some(found) =
+                schema::find(&leaf.path, self.role).filter(|_| !is_bare_number)
+            {
                 self.read_value(found, leaf.text, leaf.syntax, &source);
             } else {
                 self.read_unknown_key(leaf, &name_source);
@@ -118,10 +121,16 @@ impl SourceReader<'_> {
     }
 }
 
-/// Returns whether a path is in the broker's, the gateway's or the management port's section.
+/// Returns whether a path is in one of the sections that settings are read from.
 fn is_under_own_root(path: &str) -> bool {
     let path = normalize(path);
-    let mut roots = ["zeebebroker", "zeebegateway", "management"].iter();
+    let mut roots = [
+        "zeebebroker",
+        "zeebegateway",
+        "camundacluster",
+        "management",
+    ]
+    .iter();
     roots.any(|root| path.starts_with(root))
 }
 

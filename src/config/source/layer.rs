@@ -47,17 +47,34 @@ impl Layer {
         if raw.is_blank {
             return;
         }
-        let parse = |it: RawText<'_>| key.spec.kind.parse(it.text.trim());
-        let differs = || existing.texts().map(parse).ne(raw.texts().map(parse));
         if existing.is_blank {
             *existing = raw;
-        } else if raw.source.is_file() || (key.is_security_setting() && differs()) {
+        } else if raw.source.is_file() || (key.is_security_setting() && !existing.agrees_with(&raw))
+        {
             // Picking one of two values for a security setting could pick the weaker.
             let text = format!("is also set at {}", raw.source);
             diagnostics.error(key, &existing.source, text, "remove one of them");
         } else {
             let text = format!("is ignored because {} sets the same key", existing.source);
             diagnostics.warning(key, &raw.source, text, "");
+        }
+    }
+
+    /// Adds the values that the same source gives under an alias, which must agree with any that
+    /// are already here. A blank or a placeholder has no value to disagree with.
+    pub(super) fn reconcile(&mut self, aliased: Self, diagnostics: &mut Diagnostics) {
+        let lacks_value = |raw: &RawValue| raw.is_blank || raw.placeholder().is_some();
+        for raw in aliased.0 {
+            match self.0.iter_mut().find(|it| it.key.is(raw.key.spec)) {
+                None => self.0.push(raw),
+                Some(_) if lacks_value(&raw) => {}
+                Some(existing) if lacks_value(existing) => *existing = raw,
+                Some(existing) if existing.agrees_with(&raw) => {}
+                Some(existing) => {
+                    let text = format!("disagrees with Camunda's name for it at {}", raw.source);
+                    diagnostics.error(raw.key, &existing.source, text, "remove one of them");
+                }
+            }
         }
     }
 
@@ -96,7 +113,7 @@ impl Layer {
 
 impl RawValue {
     pub(super) fn new(
-        SettingKeyMatch { key, index }: SettingKeyMatch,
+        SettingKeyMatch { key, index, .. }: SettingKeyMatch,
         text: &str,
         syntax: ValueSyntax,
         source: &SettingSource,
@@ -138,6 +155,24 @@ impl RawValue {
                 is_from_string: spec.is_list && index.is_none(),
             })
         })
+    }
+
+    /// Returns where the value has a `${…}` placeholder, if it does.
+    pub(crate) fn placeholder(&self) -> Option<&SettingSource> {
+        self.parts.values().find_map(|(text, source)| {
+            let (_, rest) = text.split_once("${")?;
+            rest.contains('}').then_some(source)
+        })
+    }
+
+    /// Returns whether both give the same value, or the same list elements in any order.
+    fn agrees_with(&self, other: &Self) -> bool {
+        let [ours, theirs] = [self, other].map(|raw| {
+            let mut texts: Vec<_> = raw.texts().map(|it| it.text.trim()).collect();
+            texts.sort_unstable();
+            texts.into_iter().map(|text| raw.key.spec.kind.parse(text))
+        });
+        ours.eq(theirs)
     }
 
     /// Returns the sources of any blank list elements.

@@ -78,8 +78,9 @@ fn placeholder_remedy_suggests_variable_only_in_file() {
     let name = "ZEEBE_BROKER_CLUSTER_CLUSTERNAME";
     let yaml = "zeebe.broker.cluster.clusterName: ${A}";
     let error = load_values(Role::Broker, yaml, &[]).unwrap_err();
-    let remedy = format!("remove the key from the file and set {name}");
+    let remedy = format!("override it with {name}");
     assert!(error.ends_with(&remedy), "{error}");
+    load_values(Role::Broker, yaml, &[(name, "a")]).unwrap();
     let error = load_values(Role::Broker, "", &[(name, "${A}")]).unwrap_err();
     assert!(error.ends_with("use a literal value"), "{error}");
 }
