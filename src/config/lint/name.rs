@@ -1,283 +1,240 @@
-//! Works out which setting an unknown name was meant to be.
+//! Reads an unknown name as written: where it stands, and which setting it spells.
 
 use super::section::Section;
-use crate::schema::{self, SettingKey, SettingSpec, table};
-use crate::source::flatten::NAME_LEN_MAX;
+use crate::schema::{self, SettingKey, table};
 use crate::source::reader::UnknownName;
 use crate::spelling::normalize;
+use crate::value::contact_point::ContactUrl;
 use crate::value::parse;
 use phalanx_gossip::member::Role;
+use phalanx_protocol::contact_point::parse_host;
 
-/// The words that make up section names, used to recognise a setting in the wrong section.
+/// The words that make up section names.
 const SECTION_WORDS: &[&str] = &[
     "broker",
     "camunda",
     "cluster",
     "gateway",
     "internalapi",
+    "join",
     "management",
     "membership",
+    "metadata",
     "network",
-    "peeridentity",
     "phalanx",
     "security",
     "server",
     "ssl",
     "tls",
+    "transportlayer",
     "zeebe",
 ];
-/// The words that, together with section words, make up a guess at the TLS switch's name.
-const SWITCH_WORDS: &[&str] = &[
-    "enabled",
-    "enable",
-    "internal",
-    "metadata",
-    "mtls",
-    "required",
-    "require",
-    "transportlayer",
-    "use",
-];
-/// The maximum edit distance that counts as a typo.
-const TYPO_DISTANCE_MAX: usize = 2;
+/// The end of Camunda's name for the TLS switch.
+const CAMUNDA_SWITCH: &str = "transportlayersecurityclusterenabled";
+/// The length of the shortest valid token.
+const TOKEN_LEN_MIN: usize = 8;
 
 /// An unknown name, prepared for comparing it with the schema.
 pub(super) struct Name<'a> {
     pub(super) unknown: &'a UnknownName,
+    /// The name without any value that YAML took for part of it, as in `{token:abc}`.
+    pub(super) written: &'a str,
     pub(super) section: Section,
     /// The role that the name mentions, or else the node's own.
     pub(super) role: Role,
     /// The normalized name, without any list index.
     pub(super) letters: String,
+    pub(super) value: &'a str,
     /// The number of list elements given under this name, with any index.
     pub(super) list_len: usize,
 }
 
+/// A real setting whose name was written in the wrong section.
+#[derive(Clone, Copy)]
+pub(super) struct Misplaced {
+    pub(super) key: &'static SettingKey,
+    /// Whether the name also has a word that Phalanx doesn't know, which could reverse its meaning,
+    /// as in `skipHostnameVerification`.
+    pub(super) is_qualified: bool,
+}
+
 impl<'a> Name<'a> {
     pub(super) fn new(unknown: &'a UnknownName, own_role: Role) -> Self {
-        let normalized = normalize(&unknown.name);
+        let value = unknown.value.expose().trim();
+        let swallowed = unknown.name.split_once([':', '=']);
+        let (written, value) = swallowed
+            .filter(|_| value.is_empty())
+            .unwrap_or((&unknown.name, value));
+        let normalized = normalize(written);
         let letters = normalized.trim_end_matches(|c: char| c.is_ascii_digit());
         // `phalanx.broker.…` is an obvious guess for `zeebe.broker.…`.
-        let roots = ["broker", "cluster", "gateway", "network", "security"];
         let letters = match letters.strip_prefix("phalanx") {
             Some(rest) if rest.starts_with("management") => rest.to_owned(),
-            Some(rest) if roots.iter().any(|root| rest.starts_with(root)) => format!("zeebe{rest}"),
+            Some(rest) if rest.starts_with("broker") || rest.starts_with("gateway") => {
+                format!("zeebe{rest}")
+            }
             _ => letters.to_owned(),
+        };
+        let mut roles = [Role::Broker, Role::Gateway].into_iter();
+        let named_role = roles.find(|role| letters.contains(role.as_str()));
+        // A key that is indented too little lands directly under its role.
+        let parent = written
+            .rsplit_once('.')
+            .map(|(parent, _)| normalize(parent));
+        let is_under_role = matches!(parent.as_deref(), Some("zeebebroker" | "zeebegateway"));
+        let section = match Section::of(&letters) {
+            Section::Open if is_under_role => Section::Guarded,
+            section => section,
         };
         Self {
             unknown,
-            section: Section::of(&letters),
-            role: named_role(&letters).unwrap_or(own_role),
+            written,
+            section,
+            role: named_role.unwrap_or(own_role),
             letters,
+            value,
             list_len: 0,
         }
     }
 
-    /// Returns whether this is a variable that has nothing to do with Phalanx, such as `HOME`.
-    pub(super) fn is_unrelated(&self) -> bool {
-        !self.is_in_file()
-            && (self.section == Section::Unrelated || self.letters.starts_with("server"))
-            && self.misspelled_key().is_none()
+    /// Returns the setting that this name spells, letter for letter, in the wrong section.
+    pub(super) fn misplaced(&self) -> Option<Misplaced> {
+        let exact = self.key_by_path().or_else(|| self.key_by_name());
+        let key = exact.or_else(|| self.qualified_protection())?;
+        Some(Misplaced {
+            key,
+            is_qualified: exact.is_none(),
+        })
     }
 
-    /// Returns the key that this name most likely stands for, trying exact matches in the wrong
-    /// place first, then typos, and finally looser matches that only protections get.
-    pub(super) fn intended_key(&self) -> Option<&'static SettingKey> {
-        self.overindented_key()
-            .or_else(|| self.nested_admin_token())
-            .or_else(|| self.closest_key(Self::is_misplaced))
-            .or_else(|| self.misspelled_key())
-            .or_else(|| self.token_key())
-            .or_else(|| self.closest_key(Self::resembles_protection))
-            .or_else(|| self.tls_switch())
-    }
-
-    /// Returns whether the name might hide a request for TLS, without resembling the switch.
-    pub(super) fn may_enable_tls(&self) -> bool {
-        let written = self.unknown.name.to_ascii_lowercase();
-        match self.section {
-            _ if self.is_management() => false,
-            Section::Import => true,
-            Section::Login => {
-                // A TLS switch may have been indented here by mistake, so only the section's own
-                // "security" and the Content-Security-Policy header are exempt.
-                let exempt = 1 + usize::from(self.letters.contains("contentsecuritypolicy"));
-                mentions_tls(&written.replacen("security", "_", exempt))
-            }
-            // `tls.cert` counts, but another program's `database.ssl` doesn't.
-            Section::Phalanx | Section::Unrelated => {
-                let is_section = |part: &&str| strip_sections(&normalize(part)).is_empty();
-                let sections = written.split('.').take_while(is_section).count();
-                written.split('.').take(sections + 1).any(mentions_tls)
-            }
-            _ => mentions_tls(&written),
+    /// Finds the key whose path ends the name, whatever its root is called and however far it was
+    /// indented.
+    fn key_by_path(&self) -> Option<&'static SettingKey> {
+        if self.letters.ends_with(CAMUNDA_SWITCH) {
+            return Some(table::TLS_ENABLED.key(self.role));
         }
+        let found = schema::names().iter().find(|it| {
+            let below_root = it.normalized.strip_prefix("zeebe");
+            // Other programs have a `server` section too.
+            let is_ours = self.section.is_ours() && self.is_management();
+            let below_root =
+                below_root.or_else(|| it.normalized.strip_prefix("management").filter(|_| is_ours));
+            self.letters.ends_with(below_root.unwrap_or(&it.normalized))
+        });
+        found.map(|it| it.key)
     }
 
-    pub(super) fn value(&self) -> &str {
-        self.unknown.value.expose().trim()
-    }
-
-    /// Returns whether the value is blank, or turns off what the name refers to.
-    pub(super) fn is_off(&self) -> bool {
-        // YAML reads `{token:abc}` as a key without a value.
-        let is_blank = self.value().is_empty() && !self.unknown.name.contains([':', '=']);
-        // For a name like `disableTls`, `false` asks for a protection.
-        let mut negations = ["disable", "insecure", "nossl", "notls"].into_iter();
-        let is_negated = negations.any(|word| self.letters.contains(word));
-        is_blank || (parse::boolean(self.value()) == Some(false) && !is_negated)
-    }
-
-    /// Finds a security setting whose whole section was indented under another one, as in
-    /// `zeebe.broker.data.cluster.token`.
-    fn overindented_key(&self) -> Option<&'static SettingKey> {
-        if !self.is_in_file() {
+    /// Finds the key whose own name follows nothing but section names.
+    fn key_by_name(&self) -> Option<&'static SettingKey> {
+        if self.is_unrelated_variable() {
             return None;
         }
-        let root = format!("zeebe{}", self.role);
-        let is_under_zeebe = self.letters.starts_with("zeebe");
-        let mut keys = schema::keys_of(self.role).filter(|key| key.is_security_setting());
-        keys.find(|key| {
-            let path = normalize(&key.path);
-            let below_root = path.strip_prefix(&root).filter(|_| is_under_zeebe);
-            self.letters.ends_with(below_root.unwrap_or(&path))
-        })
-    }
-
-    /// Finds the management port's token under a role's section, as in
-    /// `ZEEBE_BROKER_MANAGEMENT_TOKEN`, which would otherwise be taken for the join token.
-    fn nested_admin_token(&self) -> Option<&'static SettingKey> {
-        let (sections, rest) = self.letters.split_once("management")?;
-        let row: &SettingSpec = match strip_sections(rest) {
-            "token" => &table::ADMIN_TOKEN,
-            "tokenfile" => &table::ADMIN_TOKEN_FILE,
-            _ => return None,
+        let mentions_tls = mentions_tls(self.written);
+        let is_named = |name: &str| {
+            let sections = self.letters.strip_suffix(name);
+            sections.is_some_and(|it| strip_sections(it).0.is_empty())
         };
-        strip_sections(sections)
-            .is_empty()
-            .then(|| row.key(self.role))
-    }
-
-    /// Returns whether the name is `key`'s last part, preceded by nothing but section names.
-    fn is_misplaced(&self, key: &SettingKey) -> bool {
-        let last_part = normalize(key.path.rsplit('.').next().unwrap_or_default());
-        let is_too_common = if key.is_identity_rule() {
-            // Deployments define variables such as `ZEEBE_BROKER_IP` for their own use.
-            !(self.is_in_file() || self.section.is_ours() || mentions_tls(&self.unknown.name))
-        } else {
-            is_switch(key) || (self.section == Section::OtherService && !key.is_security_setting())
-        };
-        let sections = self.letters.strip_suffix(&last_part);
-        !is_too_common && sections.is_some_and(|it| strip_sections(it).is_empty())
-    }
-
-    /// Finds the key that differs only by a typo or by the `zeebe` prefix.
-    fn misspelled_key(&self) -> Option<&'static SettingKey> {
-        let name = self.letters.as_str();
-        let close = schema::names().iter().filter(|known| {
-            is_typo(name, &known.normalized) || known.normalized.strip_prefix("zeebe") == Some(name)
-        });
-        let closest = close.min_by_key(|known| edit_distance(name, &known.normalized))?;
-        Some(closest.key)
-    }
-
-    /// Finds our token or token file, but not another service's such as `azure.sasToken`.
-    fn token_key(&self) -> Option<&'static SettingKey> {
-        let rest = strip_sections(&self.letters);
-        let rest = rest.strip_prefix("join").unwrap_or(rest);
-        let mut names = ["token", "tokenfile", "tokenpath"].into_iter();
-        let is_token = names.any(|name| is_typo(rest, name))
-            || (self.section.is_ours() && rest.contains("token"));
-        let is_path = rest.ends_with("file") || rest.ends_with("path");
-        let row: &SettingSpec = match (self.is_management(), is_path) {
-            (false, false) => &table::TOKEN,
-            (false, true) => &table::TOKEN_FILE,
-            (true, false) => &table::ADMIN_TOKEN,
-            (true, true) => &table::ADMIN_TOKEN_FILE,
-        };
-        is_token.then(|| row.key(self.role))
-    }
-
-    /// Returns whether the name resembles the protection `key`, although it is both misplaced and
-    /// misspelled. The closer it stands to our settings, the less it needs to match.
-    fn resembles_protection(&self, key: &SettingKey) -> bool {
-        // `enabled` and `token` are too common to match loosely.
-        if !key.guards_access() || is_switch(key) || key.is_token() {
-            return false;
-        }
-        let (name, rest) = (self.letters.as_str(), strip_sections(&self.letters));
-        let own_name = normalize(key.spec.name);
-        let first_part = normalize(key.spec.name.split('.').next().unwrap_or_default());
-        let stem = first_part.trim_end_matches("path");
-        let is_unique_word = key.is_identity_rule() || key.is(&table::REVOKED_CERTIFICATES_PATH);
-        let is_close = rest.starts_with(stem)
-            || is_typo(rest, stem)
-            || is_typo(rest, &own_name)
-            || name.contains(&format!("security{stem}"));
-        match self.section {
-            section if name.contains(stem) && (section.is_ours() || is_unique_word) => true,
-            Section::Phalanx | Section::Unrelated => is_close && self.is_in_file(),
-            section if section.is_zeebe() => {
-                is_close || (name.ends_with(&own_name) && !self.is_management())
+        let found = self.keys().filter(|key| {
+            if is_switch(key) {
+                mentions_tls && (is_named("enabled") || is_named(""))
+            } else if self.section == Section::Foreign && !key.is_security_setting() {
+                false
+            } else {
+                // `ip` and `uri` are too common to count without a hint of TLS.
+                let rule = key.spec.name.strip_prefix("peerIdentity.");
+                let name = normalize(key.spec.name);
+                // A file's setting is as likely to be written with either ending, or without.
+                let stem = name
+                    .strip_suffix("path")
+                    .or_else(|| name.strip_suffix("file"));
+                let endings = ["", "file", "path"];
+                is_named(&name)
+                    || stem
+                        .is_some_and(|stem| endings.iter().any(|it| is_named(&[stem, it].concat())))
+                    || rule.is_some_and(|rule| mentions_tls && is_named(&normalize(rule)))
             }
-            _ => false,
-        }
-    }
-
-    /// Finds the TLS switch, if the name can't be about anything else.
-    fn tls_switch(&self) -> Option<&'static SettingKey> {
-        let name = self.letters.as_str();
-        let parent = name.strip_suffix("enabled");
-        let is_nested = parent.is_some_and(|parent| {
-            // This is Camunda's name since version 8.8.
-            parent.contains("transportlayersecurity")
-                || (self.section.is_zeebe() && named_role(name).is_some())
         });
-        // Another program in the same file may well have a `server.useTls`.
-        let is_guess = if self.is_management() {
-            strip_sections(parent.unwrap_or(name)).is_empty()
-        } else {
-            strip_words(name, &[SECTION_WORDS, SWITCH_WORDS].concat()).is_empty()
-        };
-        let is_switch = parent.is_some_and(Section::is_node_root)
-            || (mentions_tls(&self.unknown.name) && (is_nested || is_guess));
-        let row: &SettingSpec = if self.is_management() {
-            &table::SSL_ENABLED
-        } else {
-            &table::TLS_ENABLED
-        };
-        // Next to the real switch, a name like `ocspEnabled` is about some other protection.
-        (is_switch && self.section != Section::Security).then(|| row.key(self.role))
+        // Of two settings with one name, the one with a default is more commonly used.
+        found.min_by_key(|key| key.default.is_empty())
     }
 
-    /// Returns the best match among the management port's keys or the role's, whichever the name is
-    /// about.
-    fn closest_key(&self, is_match: fn(&Self, &SettingKey) -> bool) -> Option<&'static SettingKey> {
-        let section = (!self.is_management()).then_some(self.role);
-        let keys = schema::keys().iter().filter(|key| key.section == section);
-        // If several keys match, as with ports, the one with a default is the most commonly used.
-        keys.filter(|key| is_match(self, key)).min_by_key(|key| {
-            let distance = edit_distance(&self.letters, &normalize(&key.path));
-            (key.default.is_empty(), distance)
+    /// Finds the protection whose own name ends the name. Beside an unknown word, it takes two
+    /// section names to tell our `zeebe.broker.authToken` from a client's `ZEEBE_ACCESS_TOKEN`.
+    fn qualified_protection(&self) -> Option<&'static SettingKey> {
+        let mut keys = self
+            .keys()
+            .filter(|key| key.guards_access() && !is_switch(key));
+        keys.find(|key| {
+            let Some(sections) = self.letters.strip_suffix(&normalize(key.spec.name)) else {
+                return false;
+            };
+            let (rest, leading) = strip_sections(sections);
+            let has_parent = SECTION_WORDS.iter().any(|word| rest.ends_with(word));
+            self.section.is_ours() && leading + usize::from(has_parent) >= 2
         })
     }
 
-    fn is_in_file(&self) -> bool {
-        self.unknown.source.is_file()
+    /// Returns the management port's keys or the role's, whichever the name is about.
+    pub(super) fn keys(&self) -> impl Iterator<Item = &'static SettingKey> + use<> {
+        let section = (!self.is_management()).then_some(self.role);
+        (schema::keys().iter()).filter(move |key| key.section == section)
     }
 
-    fn is_management(&self) -> bool {
-        self.letters.starts_with("management") || self.letters.starts_with("server")
+    /// Returns the normalized name without its leading section names.
+    pub(super) fn own_part(&self) -> &str {
+        strip_sections(&self.letters).0
+    }
+
+    /// Returns whether the name could be about TLS between nodes.
+    pub(super) fn may_concern_tls(&self) -> bool {
+        match self.section {
+            _ if self.is_management() || self.is_unrelated_variable() => false,
+            Section::Import => true,
+            // `tls.cert` counts, but another program's `database.ssl` doesn't.
+            Section::Unrelated => {
+                let is_section = |part: &&str| strip_sections(&normalize(part)).0.is_empty();
+                let sections = self.written.split('.').take_while(is_section).count();
+                self.written.split('.').take(sections + 1).any(mentions_tls)
+            }
+            // These can still have the switch indented below them.
+            Section::Foreign => self.letters.ends_with("networksecurityenabled"),
+            section => section.is_ours() && mentions_tls(self.written),
+        }
+    }
+
+    /// Returns the value, if it is a boolean.
+    pub(super) fn switch(&self) -> Option<bool> {
+        parse::boolean(self.value)
+    }
+
+    /// Returns whether the value is a quantity or address, and so can't be a switch, secret or path.
+    pub(super) fn has_plain_value(&self) -> bool {
+        let value = self.value;
+        let is_quantity = (parse::duration(value).is_some() || parse::size(value).is_some())
+            && self.switch().is_none()
+            && value.len() < TOKEN_LEN_MIN;
+        let is_address = |text: &str| {
+            text.parse::<ContactUrl>().is_ok()
+                || parse_host(text).is_ok_and(|host| host.parse::<std::net::IpAddr>().is_ok())
+                || text.starts_with("http://")
+                || text.starts_with("https://")
+        };
+        is_quantity || (!value.contains('@') && value.split(',').map(str::trim).all(is_address))
+    }
+
+    /// Returns whether this is a variable outside Phalanx's and Zeebe's prefixes, such as `HOME`.
+    pub(super) fn is_unrelated_variable(&self) -> bool {
+        !self.unknown.source.is_file()
+            && (self.section == Section::Unrelated || self.letters.starts_with("server"))
+    }
+
+    pub(super) fn is_management(&self) -> bool {
+        self.letters.contains("management") || self.letters.starts_with("server")
     }
 }
 
-fn is_switch(key: &SettingKey) -> bool {
+pub(super) fn is_switch(key: &SettingKey) -> bool {
     key.is_tls_switch() || key.is(&table::SSL_ENABLED)
-}
-
-fn named_role(name: &str) -> Option<Role> {
-    let mut roles = [Role::Broker, Role::Gateway].into_iter();
-    roles.find(|role| name.contains(role.as_str()))
 }
 
 /// Takes the name as written, so that letters from adjacent words can't form a match.
@@ -290,27 +247,11 @@ fn mentions_tls(name: &str) -> bool {
     name.contains("security") || name.contains("tls") || name.contains("ssl")
 }
 
-fn is_typo(a: &str, b: &str) -> bool {
-    a.len().abs_diff(b.len()) <= TYPO_DISTANCE_MAX && edit_distance(a, b) <= TYPO_DISTANCE_MAX
-}
-
-/// Returns the edit distance between two normalized names. Keys share long prefixes, so skipping
-/// them saves most of the work.
-fn edit_distance(a: &str, b: &str) -> usize {
-    let common = a.bytes().zip(b.bytes()).take_while(|(a, b)| a == b).count();
-    // Unlike keys, variables can be of any length.
-    let [a, b] = [a, b].map(|name| &name[common..name.len().min(NAME_LEN_MAX)]);
-    strsim::osa_distance(a, b)
-}
-
-fn strip_sections(name: &str) -> &str {
-    strip_words(name, SECTION_WORDS)
-}
-
-/// Strips any number of leading `words` from a normalized name.
-fn strip_words<'n>(mut name: &'n str, words: &[&str]) -> &'n str {
-    while let Some(rest) = words.iter().find_map(|word| name.strip_prefix(word)) {
-        name = rest;
+/// Strips the leading section names from a normalized name, and counts them.
+fn strip_sections(mut name: &str) -> (&str, usize) {
+    let mut count = 0;
+    while let Some(rest) = SECTION_WORDS.iter().find_map(|it| name.strip_prefix(it)) {
+        (name, count) = (rest, count + 1);
     }
-    name
+    (name, count)
 }

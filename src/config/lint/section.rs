@@ -1,92 +1,122 @@
-//! The sections that Zeebe's and Spring's settings fall into, and what each means to Phalanx.
+//! The sections that an unknown name can stand in.
 
-/// Where an unknown name stands.
+/// Where an unknown name stands, which decides how much harm it could do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Section {
     /// TLS and authentication between Zeebe's gateway and its clients.
     ClientSecurity,
+    /// Zeebe's, Camunda's or Spring's settings for something that Phalanx doesn't do.
+    Foreign,
+    /// A section that holds protections among its other settings.
+    Guarded,
     /// Spring settings that import more configuration, which could include the TLS switch.
     Import,
-    /// The rest of Camunda's and Spring's settings.
-    Java,
-    /// Settings where "security" refers to user logins and permissions.
-    Login,
     /// Spring's settings for Zeebe's REST API and the actuator's login, which resemble ours.
     Lookalike,
-    /// The sections that contain Phalanx's ordinary settings.
-    Node,
-    /// Zeebe's connections to other services, which have their own addresses and protections.
-    OtherService,
-    /// Names that people guess from the product's name, or that their scripts use.
-    Phalanx,
-    /// The sections that contain Phalanx's TLS settings.
+    /// Anywhere else under a name that Phalanx goes by.
+    Open,
+    /// A section that holds nothing but protections.
     Security,
     /// Another program's settings.
     Unrelated,
-    /// The rest of Zeebe's settings.
-    Zeebe,
 }
 
 /// Normalized prefixes, of which the longest match applies.
 const PREFIXES: &[(&str, Section)] = &[
-    ("camunda", Section::Java),
-    ("camundasecurityauthentication", Section::Login),
-    ("camundasecurityauthorizations", Section::Login),
-    ("camundasecuritycsrf", Section::Login),
-    ("camundasecurityhttpheaders", Section::Login),
-    ("camundasecurityidvalidationpattern", Section::Login),
-    ("camundasecurityinitialization", Section::Login),
-    ("camundasecuritymultitenancy", Section::Login),
-    ("camundasecuritysaas", Section::Login),
-    ("management", Section::Zeebe),
+    ("camunda", Section::Foreign),
+    ("camundacluster", Section::Open),
+    ("camundasecurity", Section::Open),
+    ("camundasecurityauthentication", Section::Foreign),
+    ("camundasecurityauthorizations", Section::Foreign),
+    ("camundasecurityclusteradmin", Section::Foreign),
+    ("camundasecuritycsrf", Section::Foreign),
+    ("camundasecurityhttpheaders", Section::Foreign),
+    ("camundasecurityidvalidationpattern", Section::Foreign),
+    ("camundasecurityinitialization", Section::Foreign),
+    ("camundasecuritymultitenancy", Section::Foreign),
+    ("camundasecuritysaas", Section::Foreign),
+    ("management", Section::Open),
     ("managementsecurityenabled", Section::Lookalike),
-    ("managementserver", Section::Node),
+    ("managementserver", Section::Guarded),
     ("managementserverssl", Section::Security),
-    ("phalanx", Section::Phalanx),
+    ("phalanx", Section::Open),
     // These variables tell commands how to reach a management port.
     ("phalanxadmin", Section::Unrelated),
     ("serverssl", Section::Lookalike),
-    ("spring", Section::Java),
+    ("spring", Section::Foreign),
     ("springapplicationjson", Section::Import),
     ("springconfigadditionallocation", Section::Import),
     ("springconfigimport", Section::Import),
     ("springconfiglocation", Section::Import),
     ("springconfigname", Section::Import),
-    ("springsecurityoauth2", Section::Login),
-    ("zeebe", Section::Zeebe),
-    ("zeebebrokercluster", Section::Node),
-    ("zeebebrokerexporters", Section::OtherService),
-    ("zeebebrokergatewaynetwork", Section::OtherService),
+    ("zeebe", Section::Open),
+    ("zeebebrokercluster", Section::Guarded),
+    ("zeebebrokerdatabackup", Section::Foreign),
+    ("zeebebrokerexecutionmetrics", Section::Foreign),
+    ("zeebebrokerexporters", Section::Foreign),
+    ("zeebebrokergatewaynetwork", Section::Foreign),
     ("zeebebrokergatewaysecurity", Section::ClientSecurity),
-    ("zeebebrokernetwork", Section::Node),
+    ("zeebebrokerlicensekey", Section::Foreign),
+    ("zeebebrokernetwork", Section::Guarded),
     ("zeebebrokernetworksecurity", Section::Security),
-    ("zeebeclient", Section::OtherService),
-    ("zeebegatewaycluster", Section::Node),
+    ("zeebebrokersecurity", Section::Guarded),
+    ("zeebeclient", Section::Foreign),
+    ("zeebegatewaycluster", Section::Guarded),
     ("zeebegatewayclustersecurity", Section::Security),
-    ("zeebegatewaynetwork", Section::OtherService),
-    ("zeebegatewaynetworksecurity", Section::Zeebe),
+    ("zeebegatewaynetworkhost", Section::Foreign),
+    ("zeebegatewaynetworkmaxmessagesize", Section::Foreign),
+    ("zeebegatewaynetworkport", Section::Foreign),
+    ("zeebegatewaynetworksocket", Section::Foreign),
     ("zeebegatewaysecurity", Section::ClientSecurity),
+];
+
+/// What a guarded section is known to contain besides protections: Zeebe's and Spring's own
+/// settings, and Phalanx's ordinary subsections. A name that is missing here fails safe.
+const UNGUARDED: &[&str] = &[
+    "accesslog",
+    "addapplicationcontextheader",
+    "basepath",
+    "commandapi",
+    "configmanager",
+    "electiontimeout",
+    "globallisteners",
+    "gossip",
+    "heartbeatinterval",
+    "internalapi",
+    "longpolling",
+    "maxappend",
+    "membership",
+    "messagecompression",
+    "metadata",
+    "monitoringapi",
+    "nodeidprovider",
+    "partition",
+    "raft",
+    "receiveonlegacysubject",
+    "region",
+    "replicationfactor",
+    "sendonlegacysubject",
+    "servlet",
 ];
 
 impl Section {
     pub(super) fn of(normalized: &str) -> Self {
-        let matches = PREFIXES.iter().filter(|it| normalized.starts_with(it.0));
-        let longest = matches.max_by_key(|(prefix, _)| prefix.len());
-        longest.map_or(Self::Unrelated, |(_, section)| *section)
+        let matches = (PREFIXES.iter())
+            .filter_map(|(prefix, section)| Some((normalized.strip_prefix(prefix)?, *section)));
+        match matches.min_by_key(|(rest, _)| rest.len()) {
+            Some((_, Self::Guarded | Self::Open)) if normalized.contains("peeridentity") => {
+                Self::Guarded
+            }
+            Some((rest, Self::Guarded)) if UNGUARDED.iter().any(|it| rest.starts_with(it)) => {
+                Self::Open
+            }
+            Some((_, section)) => section,
+            None => Self::Unrelated,
+        }
     }
 
-    /// Returns whether `normalized` is exactly the name of a [`Section::Node`].
-    pub(super) fn is_node_root(normalized: &str) -> bool {
-        PREFIXES.contains(&(normalized, Self::Node))
-    }
-
-    /// Returns whether Phalanx's own settings live here.
+    /// Returns whether Phalanx's own settings live here, or could be expected to.
     pub(super) const fn is_ours(self) -> bool {
-        matches!(self, Self::Node | Self::Security)
-    }
-
-    /// Returns whether the section configures a Zeebe node itself, as Phalanx's sections do.
-    pub(super) const fn is_zeebe(self) -> bool {
-        self.is_ours() || matches!(self, Self::ClientSecurity | Self::Zeebe)
+        matches!(self, Self::Guarded | Self::Open | Self::Security)
     }
 }

@@ -1,11 +1,13 @@
 //! Decides what to do about names that aren't in the schema.
 //!
 //! An unknown name is normally just a warning, since configurations written for Zeebe contain many
-//! settings that Phalanx has no use for.
+//! settings that Phalanx has no use for. [`objection`] has the rule for when it stops the node. It
+//! goes by where a name stands, and never by what its words might mean or which name they resemble.
 
 use std::collections::BTreeMap;
 
-use super::name::Name;
+use super::hint;
+use super::name::{Misplaced, Name};
 use super::section::Section;
 use crate::assemble::admin_tls_trigger;
 use crate::consumer::Consumer;
@@ -24,45 +26,60 @@ const NAMES_MAX: usize = 4_096;
 /// The book's Compose example exports this variable, so it mustn't stop a node in the same shell.
 const COMPOSE_TOKEN: &str = "PHALANX_TOKEN";
 
-/// What an unknown name asks for, regardless of the node's other settings.
-enum Request {
-    /// A blank entry among the TLS settings, which may have lost its value or its children.
-    BlankRule,
-    /// TLS for Zeebe's clients, which is easily mistaken for TLS between nodes.
-    ClientTls,
-    Nothing,
-    /// Something that mentions TLS, but doesn't resemble the switch.
-    PossiblyTls,
-    /// A token, an identity rule or anything else that guards access.
+/// Why an unknown name stops the node.
+enum Objection {
+    /// It is a blank entry among the TLS settings, which may have lost its value or its children.
+    Blank,
+    /// It could be a token, an identity rule or anything else that guards access.
     Protection,
-    /// TLS between nodes.
+    /// It could be a request for TLS between nodes.
     Tls,
 }
 
-impl Request {
-    fn of(name: &Name<'_>, intended: Option<&SettingKey>) -> Self {
-        let has_token =
-            |key: &SettingKey| key.is(&table::CONTACT_POINTS) && name.value().contains('@');
-        match (name.section, intended) {
-            (Section::Lookalike, _) => Self::Nothing,
-            (Section::Security, _) if name.value().is_empty() => Self::BlankRule,
-            _ if name.unknown.name == COMPOSE_TOKEN => Self::Nothing,
-            (_, Some(key)) if key.guards_access() || has_token(key) => Self::Protection,
-            (Section::ClientSecurity, _) => Self::ClientTls,
-            (_, Some(key)) if key.is_tls_switch() => Self::Tls,
-            (Section::Security, _) => Self::Protection,
-            _ if name.may_enable_tls() => Self::PossiblyTls,
-            _ => Self::Nothing,
+/// Returns an objection if `name` could be a protection that the node lacks.
+fn objection(name: &Name<'_>, settings: &ResolvedSettings) -> Option<Objection> {
+    if name.section == Section::Lookalike || name.written == COMPOSE_TOKEN {
+        return None;
+    }
+    if name.value.is_empty() {
+        return (name.section == Section::Security).then_some(Objection::Blank);
+    }
+    let switch = settings.setting(&table::TLS_ENABLED);
+    let lacks_tls = !settings.get(&table::TLS_ENABLED);
+
+    // A protection's name in the wrong section must agree with the real setting.
+    let misplaced = name.misplaced();
+    if let Some(found @ Misplaced { key, .. }) = misplaced {
+        let has_token = key.is(&table::CONTACT_POINTS) && name.value.contains('@');
+        let is_unmet = !is_satisfied(found, name, settings);
+        if key.guards_access() || has_token {
+            return is_unmet.then_some(Objection::Protection);
+        }
+        if key.is_tls_switch() && name.section != Section::ClientSecurity {
+            return (is_unmet && lacks_tls).then_some(Objection::Tls);
         }
     }
-}
 
-/// What to do about an unknown name, and what to tell the operator.
-enum Verdict {
-    /// The name has nothing to do with any setting.
-    Ignore,
-    Refuse(String),
-    Warn(String),
+    // Any other name that stands among the protections could be one of them. If it is a switch that
+    // mentions TLS, we know which.
+    let is_tls_switch = name.may_concern_tls() && name.switch().is_some();
+    let could_protect = match name.section {
+        Section::Security => !misplaced.is_some_and(|it| is_satisfied(it, name, settings)),
+        Section::Guarded => {
+            misplaced.is_none()
+                && !is_tls_switch
+                && !name.has_plain_value()
+                && !repeats_setting(name, settings)
+        }
+        _ => false,
+    };
+    if could_protect {
+        return Some(Objection::Protection);
+    }
+
+    // Elsewhere, a name that mentions TLS needs the operator to have chosen plaintext.
+    let is_overruled = switch.is_explicit() && name.switch() != Some(true);
+    (name.may_concern_tls() && lacks_tls && !is_overruled).then_some(Objection::Tls)
 }
 
 pub(super) fn check(
@@ -75,26 +92,25 @@ pub(super) fn check(
     let in_json = java::json_names(&leftovers.unknown, diagnostics);
     let unknown = leftovers.unknown.iter().chain(&in_json);
     for name in related_names(unknown, role, diagnostics) {
-        let UnknownName {
-            name: written,
-            source,
-            ..
-        } = name.unknown;
+        let (written, source) = (name.written, &name.unknown.source);
         let text = match source {
             SettingSource::Environment { variable } if variable == written => {
                 "unknown variable".to_owned()
             }
             _ => format!("unknown key {written}"),
         };
+        if let Some(objection) = objection(&name, settings) {
+            diagnostics.error(None, source, text, remedy(&objection, &name, settings));
+            continue;
+        }
         // Scripts and tests have `PHALANX_…` variables of their own.
         let is_private = !source.is_file() && written.starts_with("PHALANX");
-        let (is_error, remedy) = match judge(&name, settings) {
-            Verdict::Ignore if is_private => continue,
-            Verdict::Ignore => (false, "Phalanx ignores it".to_owned()),
-            Verdict::Refuse(remedy) => (true, remedy),
-            Verdict::Warn(remedy) => (false, remedy),
+        let remedy = match suggestion(&name) {
+            Some(suggestion) => suggestion,
+            None if is_private => continue,
+            None => "Phalanx ignores it".to_owned(),
         };
-        if is_error || consumer == Consumer::Scenario {
+        if consumer == Consumer::Scenario {
             diagnostics.error(None, source, text, remedy);
         } else {
             diagnostics.warning(None, source, text, remedy);
@@ -115,18 +131,18 @@ fn check_metadata_keys(
     diagnostics: &mut Diagnostics,
 ) {
     for name in related_names(keys.iter(), role, diagnostics) {
-        let remedy = match judge(&name, settings) {
-            Verdict::Refuse(remedy) => remedy,
-            // Publishing a token does harm even if the node has one already.
-            Verdict::Warn(remedy) if name.intended_key().is_some_and(SettingKey::is_token) => {
-                remedy
-            }
-            Verdict::Ignore | Verdict::Warn(_) => continue,
+        // Publishing a token does harm even if the node has one already.
+        let is_token = name.misplaced().is_some_and(|it| it.key.is_token());
+        let objection = match objection(&name, settings) {
+            Some(objection) => objection,
+            None if is_token => Objection::Protection,
+            None => continue,
         };
+        let remedy = remedy(&objection, &name, settings);
         let text = format!(
             "{} looks like a setting that is indented too far (if it is metadata, use a list of \
              key=value)",
-            name.unknown.name
+            name.written
         );
         diagnostics.error(None, &name.unknown.source, text, remedy);
     }
@@ -139,7 +155,8 @@ fn related_names<'a>(
     diagnostics: &mut Diagnostics,
 ) -> Vec<Name<'a>> {
     let names = unknown.map(|unknown| Name::new(unknown, role));
-    let related = names.filter(|name| !name.is_unrelated());
+    let related =
+        names.filter(|name| !name.is_unrelated_variable() || intended_key(name).is_some());
     let mut names: Vec<_> = related.take(NAMES_MAX + 1).collect();
     let Some(excess) = names.get(NAMES_MAX) else {
         count_list_elements(&mut names);
@@ -154,8 +171,7 @@ fn related_names<'a>(
 fn count_list_elements(names: &mut [Name<'_>]) {
     let mut lens = BTreeMap::<String, usize>::new();
     for name in &*names {
-        let value = name.unknown.value.expose();
-        let len = list::split(ValueKind::Text, ListForm::Variable, value).count();
+        let len = list::split(ValueKind::Text, ListForm::Variable, name.value).count();
         *lens.entry(name.letters.clone()).or_default() += len;
     }
     for name in names {
@@ -163,50 +179,72 @@ fn count_list_elements(names: &mut [Name<'_>]) {
     }
 }
 
-/// Refuses a name if the node would lack what it asks for.
-fn judge(name: &Name<'_>, settings: &ResolvedSettings) -> Verdict {
-    let source = &name.unknown.source;
-    let intended = name.intended_key();
-    let hint = intended.map(|key| format!("did you mean {}?", key.spelled_like(source)));
-    let is_unmet = !intended.is_some_and(|key| is_satisfied(key, name, settings));
-    let lacks_tls = is_unmet && !name.is_off() && !settings.get(&table::TLS_ENABLED);
+fn remedy(objection: &Objection, name: &Name<'_>, settings: &ResolvedSettings) -> String {
     let switch = settings.setting(&table::TLS_ENABLED);
-    let switch_name = switch.name(source);
-
-    match Request::of(name, intended) {
-        Request::BlankRule => Verdict::Refuse("set a value or remove it".to_owned()),
-        Request::Protection if is_unmet => {
-            let look_up = "remove it, or look up its name with `phalanx config env`";
-            Verdict::Refuse(hint.unwrap_or_else(|| look_up.to_owned()))
-        }
-        Request::ClientTls if is_unmet => Verdict::Warn(format!(
-            "it only applies to Zeebe clients; for TLS between nodes, set {}",
-            table::TLS_ENABLED.key(name.role).spelled_like(source)
-        )),
-        Request::Tls if lacks_tls => Verdict::Refuse(if switch.is_explicit() {
-            format!(
-                "it asks for TLS, but {} turns TLS off; set {switch_name} to true, or remove this \
-                 setting",
-                switch.source
-            )
-        } else {
-            format!("did you mean {switch_name}? Set that to true instead")
-        }),
-        Request::PossiblyTls if lacks_tls && !switch.is_explicit() => {
-            Verdict::Refuse(hint.unwrap_or_else(|| {
-                format!(
-                    "it might be meant to enable TLS; set {switch_name} to true or false (false \
-                     lets anyone join)"
-                )
-            }))
-        }
-        _ => hint.map_or(Verdict::Ignore, Verdict::Warn),
+    let switch_name = switch.name(&name.unknown.source);
+    match objection {
+        Objection::Blank => "set a value or remove it".to_owned(),
+        Objection::Protection => match intended_key(name) {
+            Some(key) => did_you_mean(key, name),
+            None => "it might be meant as a security setting; remove it, or look up its name with \
+                     `phalanx config env`"
+                .to_owned(),
+        },
+        Objection::Tls if switch.is_explicit() => format!(
+            "it may ask for TLS, but {} turns TLS off; set {switch_name} to true, or remove this \
+             setting",
+            switch.source
+        ),
+        Objection::Tls => match intended_key(name) {
+            Some(key) if key.is_tls_switch() => {
+                format!("did you mean {switch_name}? Set that to true instead")
+            }
+            Some(key) => did_you_mean(key, name),
+            None if name.switch() == Some(true) => format!(
+                "it might be meant to enable TLS; set {switch_name} to true, or remove this setting"
+            ),
+            None => format!(
+                "it might be meant to enable TLS; set {switch_name} to true or false (false lets \
+                 anyone join)"
+            ),
+        },
     }
 }
 
-/// Returns whether the node already has any protection that `name` would give it, if it were `key`.
-fn is_satisfied(key: &SettingKey, name: &Name<'_>, settings: &ResolvedSettings) -> bool {
-    let value = name.value();
+/// Returns the advice for a name that doesn't stop the node, if there is any.
+fn suggestion(name: &Name<'_>) -> Option<String> {
+    if name.section == Section::ClientSecurity {
+        let switch = table::TLS_ENABLED.key(name.role);
+        return Some(format!(
+            "it only applies to Zeebe clients; for TLS between nodes, set {}",
+            switch.spelled_like(&name.unknown.source)
+        ));
+    }
+    intended_key(name).map(|key| did_you_mean(key, name))
+}
+
+fn intended_key(name: &Name<'_>) -> Option<&'static SettingKey> {
+    let misplaced = name.misplaced().map(|it| it.key);
+    misplaced.or_else(|| hint::closest_key(name))
+}
+
+fn did_you_mean(key: &SettingKey, name: &Name<'_>) -> String {
+    format!("did you mean {}?", key.spelled_like(&name.unknown.source))
+}
+
+/// Returns whether the name holds a text that the node already uses, as a helper variable does.
+fn repeats_setting(name: &Name<'_>, settings: &ResolvedSettings) -> bool {
+    let mut settings = name.keys().map(|key| settings.setting(key.spec));
+    name.switch().is_none() && settings.any(|it| it.is_explicit() && it.has_value(name.value))
+}
+
+/// Returns whether the node already has any protection that `name` would give it in its right
+/// place.
+fn is_satisfied(found: Misplaced, name: &Name<'_>, settings: &ResolvedSettings) -> bool {
+    if found.is_qualified && name.switch().is_some() {
+        return false;
+    }
+    let (key, value) = (found.key, name.value);
     let (spec, setting) = (key.spec, settings.setting(key.spec));
     let is_in_effect = |text| setting.has_value(text);
     // These two protect the node by being turned off.
@@ -215,7 +253,7 @@ fn is_satisfied(key: &SettingKey, name: &Name<'_>, settings: &ResolvedSettings) 
         || (key.is(&table::SSL_CLIENT_AUTH) && is_in_effect("none"))
         || (key.is(&table::DIAL_BACK) && is_in_effect("off"))
         || (key.is(&table::FILE_PERMISSIONS) && is_in_effect("ignore"));
-    let asks_for_nothing = (name.is_off() && !is_strict_when_off)
+    let asks_for_nothing = (name.switch() == Some(false) && !is_strict_when_off)
         || (key.is_default(value) && !is_weaker_than_default);
     // Repeating only some of the rules asks to admit fewer peers.
     let omits_rules = key.is_identity_rule() && name.list_len < setting.values.len();

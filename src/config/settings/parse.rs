@@ -161,6 +161,9 @@ fn template_mistake(key: &SettingKey, raw: RawText<'_>) -> Option<&'static str> 
     };
     Some(if QUOTES.into_iter().any(is_quoted) {
         "remove the quotes, which are being read as part of the value"
+    } else if key.is(&table::PEER_COMMON_NAME) && is_bracketed_names(text) {
+        "as a regular expression, a list in brackets would admit one-letter names; give each name \
+         its own element, without brackets"
     } else if raw.is_from_string && opens_wrapped_list(key.spec.kind, text) {
         "write the list without brackets or quotes, as in a,b,c"
     } else if raw.is_from_string && text.split_whitespace().next() == Some("-") && text != "-" {
@@ -201,16 +204,27 @@ fn opens_wrapped_list(kind: ValueKind, element: &str) -> bool {
         ValueKind::IdentityRule(_) => &['{'],
         _ => &[],
     };
-    // As a regular expression, `[node0 node1]` would admit anyone named `n`.
-    let class = element
-        .strip_prefix('[')
-        .and_then(|it| it.strip_suffix(']'));
-    let is_word_list = class.is_some_and(|it| it.contains([' ', ',']) && !it.contains(']'));
     let rest = element.trim_start_matches(own_brackets);
-    is_word_list
-        || rest.starts_with(BRACKETS)
-        || rest.starts_with(['"', '\''])
-        || rest.starts_with("@(")
+    rest.starts_with(BRACKETS) || rest.starts_with(['"', '\'']) || rest.starts_with("@(")
+}
+
+/// Returns whether a whole rule is a single character class of more than digits and ranges, which is
+/// what a template makes of a list such as `[node0 node1]` or `[node0]`.
+fn is_bracketed_names(rule: &str) -> bool {
+    let Some(class) = rule.strip_prefix('[').and_then(|it| it.strip_suffix(']')) else {
+        return false;
+    };
+    // In `[ab]-[cd]`, the first bracket closes early.
+    let depth = class.chars().try_fold(0_usize, |depth, c| match c {
+        '[' => Some(depth + 1),
+        ']' => depth.checked_sub(1),
+        _ => Some(depth),
+    });
+    let mut rest = class.as_bytes();
+    while let [_, b'-', _, tail @ ..] | [b'0'..=b'9', tail @ ..] = rest {
+        rest = tail;
+    }
+    depth.is_some() && !rest.is_empty()
 }
 
 /// Prepares `value` for an error message by masking secrets and truncating long values.

@@ -103,7 +103,7 @@ fn explicit_elements_are_taken_literally() {
         (METADATA, "#channel=ops"),
         (URI, "urn:a,urn:b"),
         (NAME, "a,b;c"),
-        (NAME, "[a b]"),
+        (NAME, "n[a b]"),
     ] {
         let in_file = values(key, &format!(": ['{element}']"));
         assert_eq!(in_file.unwrap(), [element]);

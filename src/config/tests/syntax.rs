@@ -179,6 +179,15 @@ fn common_names_in_brackets_are_rejected() {
     let file = format!("{TLS_OFF}\n{key}: '[broker0,broker1]'");
     let error = load_values(Role::Broker, &file, &[]).unwrap_err();
     assert!(error.contains("bracket"), "{error}");
+    for rule in ["[gw0 gw1]", "[gw0]", r#"["gw0","gw1"]"#, "[gw[0-9] n.*]"] {
+        let numbered = format!("{variable}_0_");
+        for result in [
+            load_values(Role::Broker, &format!("{TLS_OFF}\n{key}: ['{rule}']"), &[]),
+            load_values(Role::Broker, TLS_OFF, &[(&numbered, rule)]),
+        ] {
+            assert!(result.expect_err(rule).contains("bracket"), "{rule}");
+        }
+    }
 }
 
 #[test]
