@@ -1,6 +1,6 @@
 //! Loads a configuration by reading each source, resolving the settings and validating the result.
 
-use std::path::{self, Path};
+use std::path::Path;
 
 use crate::admin::AdminConfig;
 use crate::consumer::Consumer;
@@ -13,6 +13,7 @@ use crate::source::reader::SourceReader;
 use crate::source::yaml::{self, YamlNode, YamlSyntaxError};
 use crate::source::{FlagValue, read_text};
 use crate::value::kind::ValueKind;
+use crate::value::mask::masked_path;
 use crate::{lint, validate};
 use phalanx_gossip::member::Role;
 use phalanx_node::NodeConfig;
@@ -43,9 +44,8 @@ impl LoadedConfig {
             if key.spec.kind != ValueKind::Path || !is_effective {
                 return None;
             }
-            let file = setting.values().next()?.as_text()?;
-            let file = path::absolute(file).unwrap_or_else(|_| file.into());
-            let text = format!("file {} does not exist", file.display());
+            let file = Path::new(setting.values().next()?.as_text()?);
+            let text = format!("file {} does not exist", masked_path(file).display());
             (!file.exists()).then(|| Diagnostic::new(key, &setting.source, text, ""))
         };
         self.settings.iter().filter_map(missing).collect()
@@ -226,7 +226,7 @@ pub fn environment() -> impl Iterator<Item = (String, String)> {
 
 fn parse_file(file: &Path) -> Result<YamlNode, ConfigError> {
     let text = read_text(file).map_err(|cause| ConfigError::Read {
-        file: path::absolute(file).unwrap_or_else(|_| file.to_owned()),
+        file: masked_path(file),
         cause,
     })?;
     yaml::parse(&text).map_err(|YamlSyntaxError { at, message }| ConfigError::Syntax {

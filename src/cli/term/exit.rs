@@ -9,8 +9,8 @@ use super::error::ErrorReport;
 use super::output::{print_stderr, warnings};
 use super::terminal::wrap;
 use phalanx_common::escape_line;
-use phalanx_config::ConfigError;
 use phalanx_config::schema::table;
+use phalanx_config::{ConfigError, mask_tokens};
 use phalanx_gossip::member::Role;
 
 /// How a command failed. The numeric codes are part of the public interface.
@@ -166,10 +166,12 @@ pub(crate) fn usage(mut error: clap::Error) -> CommandResult {
     Ok(())
 }
 
-/// Escapes the arguments that clap quotes in an error.
+/// Escapes the arguments that clap quotes in an error, and masks any token among them.
 fn escape_context(error: &mut clap::Error) {
     let escaped = error.context().filter_map(|(kind, value)| match value {
-        ContextValue::String(text) => Some((kind, ContextValue::String(escape_line(text)))),
+        ContextValue::String(text) => {
+            Some((kind, ContextValue::String(escape_line(&mask_tokens(text)))))
+        }
         _ => None,
     });
     for (kind, value) in escaped.collect::<Vec<_>>() {

@@ -19,6 +19,7 @@ use crate::source::java;
 use crate::source::reader::{Leftovers, UnknownName};
 use crate::value::kind::ValueKind;
 use crate::value::list::{self, ListForm};
+use crate::value::mask::mask_tokens;
 use phalanx_gossip::member::Role;
 
 /// The maximum number of unknown names, each of which is compared with every setting.
@@ -97,6 +98,7 @@ pub(super) fn check(
             SettingSource::Environment { variable } if variable == written => {
                 "unknown variable".to_owned()
             }
+            _ if written.contains('@') => format!("unknown key {}", mask_tokens(written)),
             _ => format!("unknown key {written}"),
         };
         if let Some(objection) = objection(&name, settings) {

@@ -6,14 +6,14 @@ use std::path::Path;
 
 use crate::origin::SettingSource;
 use crate::schema::{self, SettingKey, table};
+use crate::value::contact_point::ContactUrl;
 use crate::value::kind::ValueKind;
+use crate::value::mask::{is_pasted_token, is_random};
 use crate::value::parse;
 use phalanx_trust::is_inline_pem_or_der;
 
 /// The maximum length of a file name, in bytes.
 const NAME_LEN_MAX: usize = 255;
-/// Random-looking strings at least this long are treated as secrets.
-const RANDOM_LEN_MIN: usize = 24;
 
 /// Returns whether `text` must be masked when printed as the value of `key`.
 pub(super) fn must_mask(key: &SettingKey, text: &str) -> bool {
@@ -25,8 +25,16 @@ pub(super) fn is_file_content(key: &SettingKey, text: &str) -> bool {
     match key.spec.kind {
         ValueKind::Path => parse::path(text).is_some_and(|path| !is_path(key, &path)),
         ValueKind::Secret | ValueKind::Text => false,
+        // Refusals quote the rules.
+        ValueKind::IdentityRule(_) if has_random_token(text) => true,
         _ => is_inline_pem_or_der(text),
     }
+}
+
+/// Tells a contact point with a token from a rule such as `{memberId}@shop:1`.
+fn has_random_token(text: &str) -> bool {
+    let token = text.parse().ok().and_then(|it: ContactUrl| it.token);
+    token.is_some_and(|token| is_random(token.expose()))
 }
 
 /// Returns the advice to give when `key` was set to a file's contents.
@@ -51,7 +59,11 @@ fn inline_key(key: &SettingKey) -> Option<&'static SettingKey> {
 
 fn is_path(key: &SettingKey, text: &str) -> bool {
     let is_too_long = text.split('/').any(|name| name.len() > NAME_LEN_MAX);
-    if is_too_long || text.contains(char::is_control) || is_inline_pem_or_der(text) {
+    if is_too_long
+        || text.contains(char::is_control)
+        || is_inline_pem_or_der(text)
+        || is_pasted_token(text)
+    {
         return false;
     }
     // Base64 can start with a slash too, but paths rarely end in `=`.
@@ -61,18 +73,7 @@ fn is_path(key: &SettingKey, text: &str) -> bool {
     // Unlike a private key, a password or token can look just like a relative path.
     let holds_secret = inline_key(key)
         .is_some_and(|inline| inline.spec.is_secret() && !inline.is(&table::PRIVATE_KEY));
-    !(holds_secret || is_random(text)) || Path::new(text).exists()
-}
-
-/// Returns whether `text` looks like random bytes encoded as hex or base64.
-fn is_random(text: &str) -> bool {
-    let has = |predicate: fn(&u8) -> bool| text.as_bytes().iter().any(predicate);
-    let all = |predicate: fn(&u8) -> bool| text.as_bytes().iter().all(predicate);
-    let is_mixed = has(u8::is_ascii_uppercase) && has(u8::is_ascii_lowercase);
-    text.len() >= RANDOM_LEN_MIN
-        && has(u8::is_ascii_digit)
-        && (all(u8::is_ascii_hexdigit)
-            || (is_mixed && all(|byte| byte.is_ascii_alphanumeric() || b"+/=".contains(byte))))
+    !holds_secret || Path::new(text).exists()
 }
 
 #[cfg(test)]
@@ -118,6 +119,7 @@ mod tests {
                 "PRIVATEKEYPASSWORD",
             ),
             ("PEERIDENTITY_URI", KEY, "accepted"),
+            ("PEERIDENTITY_URI", "tls://5f0c1d2e3a4b5c6d@a:1", "accepted"),
             ("PEERIDENTITY_DNS", BASE64, "accepted"),
             ("DIALBACK", BASE64, "any, off"),
         ] {

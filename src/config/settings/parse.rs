@@ -6,6 +6,7 @@ use crate::diagnostic::{Diagnostic, Diagnostics};
 use crate::schema::{SettingKey, table};
 use crate::source::layer::{RawText, RawValue};
 use crate::value::kind::{SettingValue, ValueKind, is_wildcard};
+use crate::value::mask::mask_tokens;
 use crate::value::{MASK, contact_point, list};
 use phalanx_trust::IdentityRuleKind;
 
@@ -124,10 +125,13 @@ fn value(key: &'static SettingKey, raw: RawText<'_>) -> Result<SettingValue, Dia
     }
     if inline_secrets::is_file_content(key, text) {
         let remedy = inline_secrets::remedy(key, raw.source);
-        return Err(error("the value looks like file contents", &remedy));
+        return Err(error(
+            "the value looks like a secret or file contents",
+            &remedy,
+        ));
     }
     let invalid = |cause: &str| {
-        let problem = format!("{:?}: {cause}", for_error_message(key, text));
+        let problem = format!("{:?}: {}", for_error_message(key, text), mask_tokens(cause));
         error(&problem, &accepted_values(key, text))
     };
     if let Some(cause) = template_mistake(key, raw) {
@@ -233,8 +237,8 @@ fn for_error_message(key: &SettingKey, value: &str) -> String {
         return MASK.to_owned();
     }
     let value = match key.spec.kind {
-        ValueKind::ContactPoint => contact_point::masked(value),
-        _ => value.to_owned(),
+        ValueKind::ContactPoint => mask_tokens(&contact_point::masked(value)),
+        _ => mask_tokens(value),
     };
     match value.char_indices().nth(SHOWN_LEN_MAX) {
         Some((suffix, _)) => format!("{}...", &value[..suffix]),

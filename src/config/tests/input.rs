@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use proptest::prelude::*;
 
-use super::{TLS_OFF, load_values, load_yaml, seeded};
+use super::{SECTIONS, TLS_OFF, load_values, load_yaml, seeded};
 use crate::schema::{self, table};
 use crate::source::yaml;
 use crate::value::parse;
@@ -519,5 +519,37 @@ proptest! {
             lines.filter(|(_, line)| line.starts_with('a')).map(|(number, _)| number).collect()
         };
         prop_assert_eq!(lines(&yaml::document(&text)), lines(&text));
+    }
+}
+
+proptest! {
+    // Each case tries every setting.
+    #![proptest_config(ProptestConfig { cases: 12, ..seeded() })]
+
+    #[test]
+    fn no_message_repeats_a_token(
+        token in "[0-9a-f]{32}|[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}|[A-Za-z0-9+/]{43}=",
+    ) {
+        let pasted = [
+            token.clone(),
+            format!("{token}@a"),
+            format!("tls://{token}@a:1"),
+            format!("b:1,{token}@[::1]:1"),
+            format!("a:1?token={token}"),
+        ];
+        for role in SECTIONS {
+            let tls_off = (table::TLS_ENABLED.key(role).variable.clone(), "false".to_owned());
+            for (key, value) in schema::keys_of(role).flat_map(|key| pasted.iter().map(move |it| (key, it))) {
+                let variables = [tls_off.clone(), (key.variable.clone(), value.clone())];
+                let messages = match load(role, None, variables.into_iter()) {
+                    Ok(loaded) => [loaded.missing_files(), loaded.warnings].concat(),
+                    Err(ConfigError::Settings { problems, warnings }) => [problems, warnings].concat(),
+                    Err(error) => panic!("{error}"),
+                };
+                for message in messages.iter().map(ToString::to_string) {
+                    prop_assert!(!message.contains(&token[9..18]), "{value} leaked: {message}");
+                }
+            }
+        }
     }
 }

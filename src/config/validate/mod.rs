@@ -13,6 +13,7 @@ use crate::consumer::Consumer;
 use crate::diagnostic::Diagnostics;
 use crate::schema::{SettingSpec, table};
 use crate::settings::{ResolvedSettings, Setting};
+use crate::value::mask::mask_tokens;
 use phalanx_gossip::member::Role;
 use phalanx_node::NodeConfig;
 use phalanx_protocol::crypto::Token;
@@ -54,13 +55,21 @@ impl<'a> ConfigValidator<'a> {
     }
 
     fn error(&mut self, setting: &Setting, text: impl Into<String>, remedy: &str) {
-        self.diagnostics
-            .error(setting.key, &setting.source, text, remedy);
+        self.diagnostics.error(
+            setting.key,
+            &setting.source,
+            mask_tokens(&text.into()),
+            remedy,
+        );
     }
 
     fn warning(&mut self, setting: &Setting, text: impl Into<String>, remedy: &str) {
-        self.diagnostics
-            .warning(setting.key, &setting.source, text, remedy);
+        self.diagnostics.warning(
+            setting.key,
+            &setting.source,
+            mask_tokens(&text.into()),
+            remedy,
+        );
     }
 
     fn exclusive_settings(&mut self) {

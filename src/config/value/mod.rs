@@ -4,6 +4,7 @@ pub(crate) mod contact_point;
 pub(crate) mod duration;
 pub(crate) mod kind;
 pub(crate) mod list;
+pub(crate) mod mask;
 pub(crate) mod parse;
 pub(crate) mod typed;
 
