@@ -59,10 +59,15 @@ impl ResolvedSettings {
     }
 
     /// Returns the keys whose values differ in `new`, which must be for the same role.
-    pub(super) fn changed(&self, new: &Self) -> Vec<&'static SettingKey> {
+    #[must_use]
+    pub fn changed(&self, new: &Self) -> Vec<&'static SettingKey> {
+        // Writing out the default cluster size makes its broker a voter.
+        let selects_voters = |it: &Setting| it.key.is(&table::CLUSTER_SIZE) && it.is_explicit();
         self.iter()
             .zip(new.iter())
-            .filter(|(old, new)| old.values().ne(new.values()))
+            .filter(|(old, new)| {
+                old.values().ne(new.values()) || selects_voters(old) != selects_voters(new)
+            })
             .map(|(old, _)| old.key)
             .collect()
     }

@@ -266,11 +266,11 @@ fn reload_applies_but_fails_if_its_socket_is_taken() {
 
 /// systemd rereads the environment file for each reload command, but the node keeps its variables.
 #[test]
-fn systemd_reload_fails_on_new_protection_in_environment() {
+fn systemd_reload_fails_on_any_changed_variable() {
     const TOKEN: &str = "8d6bff1b2c0e4a7f93";
     for management_token in [None, Some(TOKEN)] {
         let (mut service, broker) = Service::start(management_token);
-        for (name, value, is_enforced) in [
+        for (name, value, is_in_effect) in [
             ("ZEEBE_BROKER_CLUSTER_TOKEN", TOKEN, false),
             ("MANAGEMENT_SERVER_TOKEN", "4a7f938d6bff1b2c0e", false),
             (
@@ -279,16 +279,59 @@ fn systemd_reload_fails_on_new_protection_in_environment() {
                 false,
             ),
             (
+                "ZEEBE_BROKER_CLUSTER_INITIALCONTACTPOINTS",
+                "127.0.0.1:1",
+                false,
+            ),
+            (
                 "ZEEBE_BROKER_CLUSTER_MEMBERSHIP_FAILURETIMEOUT",
                 "20s",
-                true,
+                false,
             ),
+            ("ZEEBE_BROKER_CLUSTER_VOTERS", "0", false),
+            ("ZEEBE_LOG_LEVEL", "trace", false),
+            ("INVOCATION_ID", "1", true),
         ] {
             service.variables.push((name.to_owned(), value.to_owned()));
             let reloads = service.reloads(&broker, "revoked.txt", "# No entries.\n");
-            assert_eq!(reloads, is_enforced, "{name}");
+            assert_eq!(reloads, is_in_effect, "{name}");
             service.variables.pop();
         }
+    }
+}
+
+#[test]
+fn reload_names_settings_that_need_a_restart() {
+    let (service, broker) = Service::start(None);
+    let file = service.fixture.directory().join("config.yaml");
+    let key = "zeebe.broker.cluster.membership.suspectProbes";
+    fs::write(&file, format!("{}\n{key}: 5\n", read_file(&file))).unwrap();
+    let pid = broker.id().to_string();
+    let (code, _, errors) = run(phalanx(&[]).args(["config", "reload", "--pid", &pid]));
+    assert!(code == Some(0) && errors.contains(key), "{errors}");
+}
+
+#[test]
+fn reload_never_signals_another_program() {
+    let directory = tempfile::tempdir().unwrap();
+    let started = directory.path().join("started");
+    // Handling the signal doesn't make a wrapper a node.
+    for trap in ["", "trap exit HUP"] {
+        let script = format!("{trap}\ntouch started\nwhile :; do sleep 0.1; done");
+        fs::write(directory.path().join("broker"), script).unwrap();
+        let mut shell = isolated_command("sh");
+        shell.arg("broker").current_dir(directory.path());
+        let mut wrapper = ChildProcess::spawn("wrapper", &mut shell, directory.path());
+        wait_until("the script is running", TIMEOUT, || {
+            fs::remove_file(&started).map_err(|it| it.to_string())
+        });
+        let pid = wrapper.id().to_string();
+        let (code, _, errors) = run(phalanx(&[]).args(["config", "reload", "--pid", &pid]));
+        assert!(
+            code == Some(1) && errors.contains("not a running"),
+            "{errors}"
+        );
+        assert_eq!(wrapper.exit_status(), None);
     }
 }
 
