@@ -2,10 +2,10 @@
 //! calls PKCS#12 files key stores.
 //!
 //! We support PBES2 (RFC 8018 §6.2) with AES-CBC or 3DES and either PBKDF2 or scrypt. Key stores may
-//! also use the older PKCS#12 schemes with 3DES or 40-bit RC2. Some of these ciphers are weak, but
-//! common tools default to them, and refusing a file wouldn't protect the key in it. Other schemes
-//! are rejected with an error that shows how to convert the file. The cost of key derivation is
-//! capped.
+//! also use the older PKCS#12 schemes with 3DES or 40-bit RC2, and either the classic MAC or PBMAC1
+//! (RFC 9579). Some of these ciphers are weak, but common tools default to them, and refusing a file
+//! wouldn't protect the key in it. Other schemes are rejected with an error that shows how to convert
+//! the file. The cost of key derivation is capped.
 
 use std::panic::catch_unwind;
 
@@ -117,11 +117,12 @@ fn key_store_error(error: KeyStoreError, passphrase: &str) -> CertLoadErrorKind 
         KeyStoreError::MacError(_) | KeyStoreError::Pkcs5Error(_) | KeyStoreError::UnpadError => {
             CertLoadErrorKind::WrongPassphrase { hint: None }
         }
-        KeyStoreError::UnsupportedEncryptionScheme | KeyStoreError::UnsupportedMacAlgorithm => {
-            CertLoadErrorKind::UnsupportedEncryption {
-                form: error.to_string(),
-            }
-        }
+        KeyStoreError::UnsupportedEncryptionScheme => CertLoadErrorKind::UnsupportedEncryption {
+            form: "unknown encryption algorithm".to_owned(),
+        },
+        KeyStoreError::UnsupportedMacAlgorithm => CertLoadErrorKind::UnsupportedEncryption {
+            form: "unknown MAC algorithm".to_owned(),
+        },
         KeyStoreError::InvalidParameters => bad_derivation(),
         error => CertLoadErrorKind::UnsupportedKeyStore {
             cause: error.to_string(),

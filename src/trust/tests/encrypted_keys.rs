@@ -2,12 +2,13 @@
 
 use std::fs;
 
+use aws_lc_rs::{hmac, pbkdf2};
 use p12_keystore::{Certificate, KeyStore, KeyStoreEntry, PrivateKey, PrivateKeyChain};
 use pkcs8::PrivateKeyInfoRef;
 use pkcs8::pkcs5::pbes2::{AES_256_CBC_OID, PBES2_OID, Parameters, SCRYPT_OID};
 
 use super::*;
-use crate::x509::der::{SEQUENCE, tlv};
+use crate::x509::der::{DerFields, SEQUENCE, tlv};
 use crate::x509::pem::blocks;
 
 const DATA_OID: [u8; 11] = [6, 9, 0x2a, 0x86, 0x48, 0x86, 0xf7, 13, 1, 7, 1];
@@ -102,6 +103,56 @@ fn key_store(key: &[u8]) -> Vec<u8> {
     let bags = sequence(&[&KEY_BAG_OID, &tlv(0xa0, key)]);
     let safe = data(&sequence(&[&bags]));
     sequence(&[&[2, 1, 3], &data(&sequence(&[&safe]))])
+}
+
+/// Replaces a key store's MAC with PBMAC1 (RFC 9579). The MAC is always computed with SHA-256, whose
+/// `hash` number is 9.
+fn with_pbmac1(store: &[u8], password: &str, hash: u8) -> Vec<u8> {
+    let oid = |tail: &[u8]| tlv(6, &[&[0x2a, 0x86, 0x48, 0x86, 0xf7, 13], tail].concat());
+    let content = DerFields::of(store).unwrap().nth(1).unwrap();
+    let explicit = DerFields::within(content.clone()).nth(1).unwrap();
+    let protected = DerFields::within(explicit).next().unwrap().data;
+
+    let (salt, iterations, mut key) = ([7; 16], 100.try_into().unwrap(), [0; 32]);
+    let algorithm = pbkdf2::PBKDF2_HMAC_SHA256;
+    pbkdf2::derive(algorithm, iterations, &salt, password.as_bytes(), &mut key);
+    let mac = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, &key), protected);
+
+    let hash = sequence(&[&oid(&[2, hash]), &[5, 0]]);
+    let params = sequence(&[&tlv(4, &salt), &[2, 1, 100], &[2, 1, 32], &hash]);
+    let params = sequence(&[&sequence(&[&oid(&[1, 5, 12]), &params]), &hash]);
+    let scheme = sequence(&[&oid(&[1, 5, 14]), &params]);
+    let digest = sequence(&[&scheme, &tlv(4, mac.as_ref())]);
+    let mac_data = sequence(&[&digest, &tlv(4, &salt), &[2, 1, 100]]);
+    sequence(&[&[2, 1, 3], &tlv(SEQUENCE, content.data), &mac_data])
+}
+
+#[test]
+fn key_store_with_pbmac1_opens_only_with_its_password() {
+    let files = Files::new();
+    let [_, store] = files.encrypt("sésame");
+    let plain = fs::read(files.directory.path().join("own.p12")).unwrap();
+    files.write("own.p12", &with_pbmac1(&plain, "sésame", 9));
+    open(&store, literal("sésame")).unwrap();
+    let error = open(&store, literal("sesame")).unwrap_err();
+    assert_eq!(error.reason(), "wrong-passphrase");
+
+    files.write("own.p12", &with_pbmac1(&plain, "another password", 9));
+    let error = open(&store, literal("sésame")).unwrap_err();
+    assert_eq!(error.reason(), "wrong-passphrase");
+}
+
+#[test]
+fn unsupported_mac_is_named_and_skipped_by_conversion() {
+    const SHA1: u8 = 7;
+    let files = Files::new();
+    let [_, store] = files.encrypt("sesame");
+    let plain = fs::read(files.directory.path().join("own.p12")).unwrap();
+    files.write("own.p12", &with_pbmac1(&plain, "sesame", SHA1));
+    let error = open(&store, literal("sesame")).unwrap_err();
+    let text = error.to_string();
+    assert!(text.contains("MAC") && !text.contains("encrypt"), "{text}");
+    assert!(error.remedy().unwrap().contains("-nomacver"), "{error:?}");
 }
 
 #[test]
