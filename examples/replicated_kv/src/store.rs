@@ -1,10 +1,15 @@
 //! Durable storage for Raft.
 //!
 //! A single file holds the log, the vote, the last committed log id and the latest snapshot. Writes
-//! are only acknowledged once they have reached the disk.
+//! are only acknowledged once they have reached the disk, and each one is a single transaction, so
+//! a crash can't leave it half done.
+
+#[cfg(test)]
+mod tests;
 
 use std::error::Error;
 use std::fmt::Debug;
+use std::fs::{self, File};
 use std::io;
 use std::ops::RangeBounds;
 use std::path::Path;
@@ -39,12 +44,23 @@ type StoreResult<T> = Result<T, Box<dyn Error + Send + Sync>>;
 impl LogStore {
     /// Opens the database, creating it if necessary.
     pub(crate) fn open(path: &Path) -> StoreResult<Self> {
-        let database = Database::create(path)?;
+        if !path.try_exists()? {
+            create_database(path)?;
+        }
+        Self::new(Database::create(path)?)
+    }
+
+    fn new(database: Database) -> StoreResult<Self> {
         let transaction = database.begin_write()?;
         transaction.open_table(LOG)?;
         transaction.open_table(META)?;
         transaction.commit()?;
-        Ok(Self(Arc::new(database)))
+        let store = Self(Arc::new(database));
+        // openraft refuses a log that ends before the purge point, which older files may contain.
+        if let Some(purged) = store.read_meta(PURGED)? {
+            store.purge_log(purged)?;
+        }
+        Ok(store)
     }
 
     pub(crate) fn snapshot<T: DeserializeOwned>(&self) -> io::Result<Option<T>> {
@@ -84,6 +100,34 @@ impl LogStore {
         transaction.commit()?;
         Ok(())
     }
+
+    fn purge_log(&self, up_to: RaftLogId) -> StoreResult<()> {
+        let transaction = self.0.begin_write()?;
+        let bytes = serde_json::to_vec(&up_to)?;
+        transaction
+            .open_table(META)?
+            .insert(PURGED, bytes.as_slice())?;
+        transaction
+            .open_table(LOG)?
+            .retain_in(..=up_to.index, |_, _| false)?;
+        transaction.commit()?;
+        Ok(())
+    }
+}
+
+/// Creates an empty database under another name and then moves it into place, since redb can't open
+/// a file whose creation was interrupted.
+fn create_database(path: &Path) -> StoreResult<()> {
+    let staged = path.with_extension("new");
+    File::create(&staged)?;
+    Database::create(&staged)?;
+    fs::rename(&staged, path)?;
+    // The rename has to survive a power failure, or the node would forget how it voted.
+    #[cfg(unix)]
+    if let Some(directory) = fs::canonicalize(path)?.parent() {
+        File::open(directory)?.sync_all()?;
+    }
+    Ok(())
 }
 
 /// Runs blocking disk I/O, letting tokio move this thread's other tasks elsewhere in the meantime.
@@ -176,11 +220,6 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     }
 
     async fn purge(&mut self, up_to: RaftLogId) -> io::Result<()> {
-        run_blocking(|| {
-            // Save the purge point before deleting. After a crash, leftover entries up to that
-            // point are harmless, but entries after it must not be missing.
-            self.write_meta(PURGED, &up_to)?;
-            self.change_log(|log| Ok(log.retain_in(..=up_to.index, |_, _| false)?))
-        })
+        run_blocking(|| self.purge_log(up_to))
     }
 }
