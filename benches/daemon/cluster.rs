@@ -62,7 +62,7 @@ impl Cluster {
         options.local.metadata.insert("name", name.as_bytes())?;
         let seed = RngSeed::new(Pcg64::seed_from_u64(self.size.into()).random());
         let mut member = Membership::new(now, options, seed);
-        let MembershipOutput::SignIdentity(claims) = member.poll_output() else {
+        let MembershipOutput::SignIdentity { claims, .. } = member.poll_output() else {
             bail!("a TLS node should start by signing its identity");
         };
         let identity = sign_identity(&tls, &IdentityClaims::decode(&claims)?);

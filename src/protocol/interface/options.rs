@@ -72,6 +72,8 @@ pub enum DialBackPolicy {
 pub struct LocalCertificate {
     /// The certificate's SHA-256 fingerprint.
     pub leaf: [u8; 32],
+    /// The SHA-256 hash of the certificate together with the CAs that are presented above it.
+    pub chain: [u8; 32],
     /// The SHA-256 hash of the certificate's public key.
     pub key: [u8; 32],
     /// When the certificate expires.
@@ -82,6 +84,7 @@ impl From<&TlsContext> for LocalCertificate {
     fn from(trust: &TlsContext) -> Self {
         Self {
             leaf: *trust.leaf_sha256().as_bytes(),
+            chain: *trust.chain_sha256().as_bytes(),
             key: *trust.key_sha256().as_bytes(),
             not_after: trust.not_after(),
         }

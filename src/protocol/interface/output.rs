@@ -93,7 +93,13 @@ pub enum MembershipOutput {
     Send(LinkId, Frame),
     /// Sign the encoded identity claims with the certificate's private key, and pass the result to
     /// [`crate::Membership::handle_signed`].
-    SignIdentity(Vec<u8>),
+    SignIdentity {
+        /// The encoded claims.
+        claims: Vec<u8>,
+        /// Identifies the chain to include in the signed identity. See
+        /// [`LocalCertificate::chain`](crate::LocalCertificate::chain).
+        chain: [u8; 32],
+    },
     /// A member has reported serving without this node, so anything that the application has cached
     /// may be stale. See [`crate::Membership::notify_of_takeover`].
     TakenOver,

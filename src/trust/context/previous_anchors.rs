@@ -48,7 +48,7 @@ impl TlsContext {
     #[must_use]
     pub fn with_credentials_of(&self, other: &Self) -> Self {
         let files = &self.inner.credentials;
-        let next = (self.leaf_sha256() != other.leaf_sha256()).then_some(files);
+        let next = (self.chain() != other.chain()).then_some(files);
         Self {
             inner: Arc::new(TlsContextInner {
                 credentials: other.inner.credentials.with_next(next),
@@ -198,6 +198,8 @@ mod tests {
             assert_eq!(running.chain(), old.chain());
             assert_eq!(running.path_not_after(), old.path_not_after());
             assert_eq!(running.renew_by(), old.renew_by());
+            let later = old.path_not_after() + std::time::Duration::from_secs(1);
+            assert!(running.has_expired_issuer(later) && !files.has_expired_issuer(later));
         }
     }
 

@@ -5,9 +5,10 @@ use std::fmt;
 use rustls::pki_types::CertificateDer;
 
 use super::lint::check_supported;
-use super::node_credentials::presented_chain;
+use super::node_credentials::{presented_chain, with_renewals};
 use crate::load::error::{CertLoadError, CertLoadErrorKind, CertSource};
 use crate::load::input::LoadedPem;
+use crate::verify::anchor_origin::AnchorOrigin;
 use crate::verify::error::VerifyError;
 use crate::verify::identity::PeerClaims;
 use crate::verify::path::{check_end_entity, verify};
@@ -34,9 +35,12 @@ impl CandidateChain {
         let chain: Vec<ParsedCertificate> = input.certificates()?;
         let leaf = chain.first().expect("a loaded chain is never empty");
         let truststore = current.with_chain_file(chain.clone());
+        let trusted = (current.anchors().iter())
+            .filter(|it| it.origin() == AnchorOrigin::TrustedCertificates && !it.is_previous())
+            .map(|it| it.certificate());
         let path = check_end_entity(leaf, PeerRole::Server, now)
             .and_then(|()| check_supported(&truststore, leaf, now))
-            .and_then(|()| presented_chain(&chain))
+            .and_then(|()| presented_chain(&with_renewals(&chain, trusted)))
             .map_err(|cause| input.error(CertLoadErrorKind::Unusable(cause)))?;
         Ok(Self { path, truststore })
     }

@@ -3,6 +3,7 @@
 //! Since the chain file doubles as a truststore, it may contain certificates unrelated to the
 //! node's own. The node presents only its own certificate and the CAs above it.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
@@ -39,6 +40,7 @@ pub(crate) struct NodeCredentials {
 
 impl NodeCredentials {
     /// Reads the private key and the chain file, which must start with the node's own certificate.
+    /// See [`with_renewals`] for how the `trusted` certificates are used.
     ///
     /// # Errors
     ///
@@ -47,12 +49,13 @@ impl NodeCredentials {
         chain: &LoadedPem,
         key: &LoadedPem,
         passphrase: Option<&Password>,
+        trusted: &[ParsedCertificate],
         now: Timestamp,
     ) -> Result<(Self, Vec<ParsedCertificate>), CertLoadError> {
         let (certificates, key) = read_pair(chain, key, passphrase)?;
         let leaf = certificates[0].clone();
         let path = check_end_entity(&leaf, PeerRole::Server, now)
-            .and_then(|()| presented_chain(&certificates))
+            .and_then(|()| presented_chain(&with_renewals(&certificates, trusted)))
             .map_err(|cause| chain.error(CertLoadErrorKind::Unusable(cause)))?;
         let credentials = Self {
             leaf,
@@ -130,6 +133,26 @@ pub(crate) fn read_pair(
         subject: own.subject().to_string(),
         owner: owner.map(|index| (index + 1, certificates[index].subject().to_string())),
     }))
+}
+
+/// Extends a chain file with the `trusted` certificates that renew one of its CAs.
+///
+/// The node itself accepts a renewed CA from either file. If it didn't present the renewal too, it
+/// would consider itself valid while peers that only list the root refuse it.
+pub(crate) fn with_renewals<'a>(
+    chain: &[ParsedCertificate],
+    trusted: impl IntoIterator<Item = &'a ParsedCertificate>,
+) -> Vec<ParsedCertificate> {
+    let mut expiries = BTreeMap::<_, Timestamp>::new();
+    for ca in &chain[1..] {
+        let latest = expiries.entry((ca.subject(), &**ca.spki())).or_default();
+        *latest = ca.validity().not_after.max(*latest);
+    }
+    let renewals = trusted.into_iter().filter(|ca| {
+        let expiry = expiries.get(&(ca.subject(), &**ca.spki()));
+        expiry.is_some_and(|expiry| *expiry < ca.validity().not_after)
+    });
+    chain.iter().cloned().chain(renewals.cloned()).collect()
 }
 
 /// Returns the certificates that a node with this chain file presents.

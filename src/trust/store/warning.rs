@@ -36,20 +36,6 @@ pub enum TlsWarning {
         /// The start of its validity period.
         not_before: Timestamp,
     },
-    /// A listed CA escapes its issuer's name constraints, since paths end at the first listed CA.
-    #[error(
-        "the name constraints of {issuer} do not apply below {subject}, which is listed in the \
-         {origin} and therefore trusted directly. Reissue it with the same constraints, or \
-         restrict names with peerIdentity"
-    )]
-    ConstraintsBypassed {
-        /// The listed CA's subject.
-        subject: String,
-        /// Where the listed CA was loaded from.
-        origin: AnchorOrigin,
-        /// The constrained CA that issued it.
-        issuer: String,
-    },
     /// Listed certificates are disabled by their OpenSSL trust settings.
     #[error(
         "not trusting {subject}{}, as required by the OpenSSL trust settings in the {origin}. Run \
@@ -203,8 +189,7 @@ impl TlsWarning {
     pub const fn is_about_peers(&self) -> bool {
         matches!(
             self,
-            Self::ConstraintsBypassed { .. }
-                | Self::Disabled { .. }
+            Self::Disabled { .. }
                 | Self::OwnCertificateIsCa { .. }
                 | Self::OwnCertificateRefused { .. }
                 | Self::OwnIssuerNotListed { .. }

@@ -226,24 +226,26 @@ fn issued_node_certificate_marked_as_ca_warns() {
 }
 
 #[test]
-fn listed_ca_below_constrained_root_warns() {
-    let pki = TestPki::new(&CertBuilder::ca("root", "root").with(permitted_dns("a.test")));
-    let warnings = |int: CertBuilder| {
-        let int = int.sign(&TestKey::new(), &pki.root_key);
-        load(
-            &chain_file(&[&pki.own, &int, &pki.root]),
-            &pki.own_key.pem(),
-        )
-        .unwrap()
-        .1
+fn renewed_intermediate_among_trusted_certificates_is_presented() {
+    let pki = TestPki::new(&CertBuilder::ca("root", "root"));
+    let int_key = TestKey::new();
+    let [older, old, renewed] = ["260115000000Z", "260201000000Z", "261201000000Z"].map(|end| {
+        let int = CertBuilder::ca("int", "root").valid_until(end);
+        int.sign(&int_key, &pki.root_key)
+    });
+    let own = CertBuilder::v3("own", "int").sign(&pki.own_key, &int_key);
+    let presented = |chain: &[&CertificateDer<'_>], trusted: &CertificateDer<'_>| {
+        let (chain, key, trusted) = (chain_file(chain), pki.own_key.pem(), chain_file(&[trusted]));
+        let pem = TlsPem {
+            certificate_chain: chain.as_bytes(),
+            private_key: key.as_bytes(),
+            trusted_certificates: Some(trusted.as_bytes()),
+            ..TlsPem::default()
+        };
+        TlsContext::from_pem(&pem, NOW).unwrap().0.chain()[1..].to_vec()
     };
-    let expected = [TlsWarning::ConstraintsBypassed {
-        subject: "CN=int".to_owned(),
-        origin: AnchorOrigin::ChainFile,
-        issuer: "CN=root".to_owned(),
-    }];
-    let int = || CertBuilder::ca("int", "root");
-    assert_eq!(warnings(int()), expected);
-    assert_eq!(warnings(int().with(permitted_dns("test"))), expected);
-    assert_eq!(warnings(int().with(permitted_dns("a.test"))), []);
+    let chain = [&own, &old, &pki.root];
+    assert_eq!(presented(&chain, &renewed), [old.clone(), renewed.clone()]);
+    assert_eq!(presented(&chain, &older), std::slice::from_ref(&old));
+    assert_eq!(presented(&[&own], &renewed), []);
 }

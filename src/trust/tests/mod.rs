@@ -17,6 +17,7 @@ mod exceptions;
 mod handshake;
 mod identity;
 mod loading;
+mod name_constraints;
 mod path_building;
 mod public_ca;
 mod revocation;

@@ -303,6 +303,31 @@ fn renewed_anchor_is_preferred_to_its_expired_predecessor() {
     }
 }
 
+/// A member is disconnected when its path expires, so the path must not be an outdated one.
+#[test]
+fn longest_lasting_path_is_chosen() {
+    let pki = TestPki::new(&CertBuilder::ca("root", "root"));
+    let int_key = TestKey::new();
+    let [old, renewed] = ["260201000000Z", "261201000000Z"].map(|not_after| {
+        let int = CertBuilder::ca("int", "root").valid_until(not_after);
+        int.sign(&int_key, &pki.root_key)
+    });
+    let expiry = ParsedCertificate::from_der(&renewed).unwrap().validity();
+    let [v1, v3] = [CertBuilder::v1, CertBuilder::v3]
+        .map(|form| form("peer", "int").sign(&TestKey::new(), &int_key));
+    for (listed, sent) in [
+        (&[&old, &renewed][..], &[&v1][..]),
+        (&[&old, &renewed], &[&v3]),
+        (&[&renewed, &old], &[&v3]),
+        (&[&old], &[&v3, &renewed]),
+        (&[], &[&v3, &old, &renewed]),
+    ] {
+        let verifier = node(&[&[&pki.own, &pki.root], listed].concat(), &pki.own_key);
+        let peer = assert_accepted(&verifier, sent);
+        assert_eq!(peer.path_not_after(), expiry.not_after);
+    }
+}
+
 /// Members aren't expelled for a date error, so it must not mask a problem that only webpki can
 /// find.
 #[test]

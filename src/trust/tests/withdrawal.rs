@@ -164,6 +164,39 @@ fn revoked_root_spares_intermediate_of_its_namesake() {
 }
 
 #[test]
+fn renamed_root_withdraws_what_its_key_signed() {
+    let pki = Hierarchy::new();
+    let (int, sub, leaf) = (&pki.int, &pki.sub, &pki.leaf);
+    let namesake = CertBuilder::ca("old", "old").self_signed(&TestKey::new());
+    for name in ["OLD", "another name"] {
+        let root = CertBuilder::ca(name, name).self_signed(&pki.old.root_key);
+        let sent = [leaf, sub, int];
+        for below in [&[int][..], &[sub, int], &[int, &namesake], &[sub]] {
+            let listed = chain_file(below) + &chain_file(&[&root]);
+            assert_eq!(pki.admit(&listed, &[], &sent), [true; 2]);
+            assert_eq!(pki.admit(&listed, &[&root], &sent), [false; 2]);
+            assert_eq!(pki.admit(&listed, &[&root], &[&pki.new.own]), [true; 2]);
+            let disabled = chain_file(below) + &with_settings(&root, &[], ANY);
+            assert_eq!(pki.admit(&disabled, &[], &sent), [false; 2]);
+        }
+    }
+}
+
+#[test]
+fn renamed_intermediate_passes_withdrawal_on_unless_cross_signed() {
+    let pki = Hierarchy::new();
+    let (old, new) = (&pki.old, &pki.new);
+    let renamed = CertBuilder::ca("INT", "old").sign(&pki.int_key, &old.root_key);
+    let listed = chain_file(&[&pki.sub, &renamed, &old.root]);
+    assert_eq!(pki.admit(&listed, &[&old.root], &[&pki.leaf]), [false; 2]);
+    for name in ["int", "INT"] {
+        let cross = CertBuilder::ca(name, "new").sign(&pki.int_key, &new.root_key);
+        let listed = listed.clone() + &chain_file(&[&cross]);
+        assert_eq!(pki.admit(&listed, &[&old.root], &[&pki.leaf]), [true; 2]);
+    }
+}
+
+#[test]
 fn revoked_root_needs_no_ca_flag_to_withdraw() {
     const KEY_CERT_SIGN: u8 = 0x04;
     let pki = Hierarchy::new();

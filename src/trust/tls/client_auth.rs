@@ -16,18 +16,20 @@ use rustls::server::WebPkiClientVerifier;
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{
     AlertDescription, CertificateError, DigitallySignedStruct, DistinguishedName, InvalidMessage,
-    RootCertStore, SignatureScheme,
+    OtherError, RootCertStore, SignatureScheme,
 };
 
 use crate::load::error::{CertLoadError, CertLoadErrorKind, CertSource};
 use crate::load::input::LoadedPem;
 use crate::store::warning::TlsWarning;
 use crate::verify::anchor_origin::AnchorOrigin;
+use crate::verify::constraints::InheritedConstraints;
 use crate::verify::revocation::RevocationList;
 use crate::verify::withdrawal::{self, Withdrawn};
 use crate::x509::certificate::ParsedCertificate;
 use crate::x509::peer_role::PeerRole;
 use crate::x509::signature::provider;
+use phalanx_common::Timestamp;
 
 /// Verifies client certificates, refusing those that are revoked or publicly trusted.
 #[derive(Debug)]
@@ -38,6 +40,7 @@ pub struct ClientVerifier {
     remaining: Option<Arc<dyn ClientCertVerifier>>,
     cas: Vec<ParsedCertificate>,
     withdrawn: Withdrawn,
+    constraints: InheritedConstraints,
 }
 
 impl ClientVerifier {
@@ -67,12 +70,15 @@ impl ClientVerifier {
         let withdrawn = Withdrawn::new(revocations, disabled);
         let listed: Vec<_> = cas.iter().collect();
         let verdicts = withdrawal::verdicts(&listed, &withdrawn);
+        let is_withdrawn = verdicts.iter().map(Result::is_err);
+        let constraints = InheritedConstraints::new(cas.iter().zip(is_withdrawn));
         let remaining = cas.iter().zip(verdicts).filter(|(_, it)| it.is_ok());
         Self {
             remaining: webpki_verifier(remaining.map(|(ca, _)| ca), true).ok(),
             inner,
             cas,
             withdrawn,
+            constraints,
         }
     }
 
@@ -107,6 +113,12 @@ fn webpki_verifier<'a>(
         builder = builder.allow_unauthenticated();
     }
     Ok(builder.build()?)
+}
+
+/// Returns the error that rustls reports when webpki finds a violation.
+pub(super) fn name_constraint_error() -> rustls::Error {
+    let cause = Arc::new(webpki::Error::NameConstraintViolation);
+    CertificateError::Other(OtherError(cause)).into()
 }
 
 impl ClientCertVerifier for ClientVerifier {
@@ -147,9 +159,18 @@ impl ClientCertVerifier for ClientVerifier {
         let verdict = (withdrawn.check(&client))
             .and_then(|()| withdrawn.check_above(&client, self.cas.iter(), sent.iter()));
         let remaining = self.remaining.as_ref().filter(|_| verdict.is_ok());
-        remaining
-            .and_then(|it| it.verify_client_cert(end_entity, &usable, now).ok())
-            .ok_or_else(|| CertificateError::Revoked.into())
+        let verify = |verifier: &Arc<dyn ClientCertVerifier>| {
+            verifier.verify_client_cert(end_entity, &usable, now).ok()
+        };
+        let verified = remaining
+            .and_then(verify)
+            .ok_or(CertificateError::Revoked)?;
+        let time = Timestamp::from_secs(now.as_secs());
+        let Some(anchors) = self.constraints.narrow_anchors(&client, time) else {
+            return Ok(verified);
+        };
+        let narrowed = webpki_verifier(anchors, true).ok();
+        (narrowed.as_ref().and_then(verify)).ok_or_else(name_constraint_error)
     }
 
     fn verify_tls12_signature(
@@ -236,6 +257,10 @@ fn describe_certificate_error(cause: &CertificateError) -> (&'static str, &'stat
         (_, Some(webpki::Error::CaUsedAsEndEntity)) => (
             "the client certificate is a CA certificate",
             "use that CA to issue a client certificate",
+        ),
+        (_, Some(webpki::Error::NameConstraintViolation)) => (
+            "the client certificate violates its CA's name constraints",
+            "reissue it with permitted names",
         ),
         (CertificateError::Expired | CertificateError::ExpiredContext { .. }, _) => {
             ("the client certificate has expired", "renew it")

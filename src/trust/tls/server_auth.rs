@@ -9,13 +9,16 @@ use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, Server
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::{CertificateError, DigitallySignedStruct, RootCertStore, SignatureScheme};
 
+use super::client_auth::name_constraint_error;
 use crate::load::error::{CertLoadError, CertLoadErrorKind, CertSource};
 use crate::load::input::LoadedPem;
+use crate::verify::constraints::InheritedConstraints;
 use crate::verify::revocation::RevocationList;
 use crate::verify::withdrawal::{self, Withdrawn};
 use crate::x509::certificate::ParsedCertificate;
 use crate::x509::peer_role::PeerRole;
 use crate::x509::signature::provider;
+use phalanx_common::Timestamp;
 
 /// Verifies server certificates by the standard rustls rules, without relying on any certificate
 /// that is disabled by its trust settings.
@@ -24,6 +27,7 @@ pub struct ServerVerifier {
     inner: Arc<WebPkiServerVerifier>,
     cas: Vec<ParsedCertificate>,
     withdrawn: Withdrawn,
+    constraints: InheritedConstraints,
 }
 
 impl ServerVerifier {
@@ -38,11 +42,10 @@ impl ServerVerifier {
         let is_disabled = |ca: &&ParsedCertificate| !ca.trust_settings().allows(PeerRole::Server);
         let withdrawn = Withdrawn::new(RevocationList::default(), cas.iter().filter(is_disabled));
         let verdicts = withdrawal::verdicts(&Vec::from_iter(&cas), &withdrawn);
+        let is_withdrawn = verdicts.iter().map(Result::is_err);
+        let constraints = InheritedConstraints::new(cas.iter().zip(is_withdrawn));
         let remaining = cas.iter().zip(verdicts).filter(|(_, it)| it.is_ok());
-        let mut roots = RootCertStore::empty();
-        roots.add_parsable_certificates(remaining.map(|(ca, _)| ca.der().clone()));
-        let builder = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider());
-        let inner = builder.build().map_err(|_| {
+        let inner = webpki_verifier(remaining.map(|(ca, _)| ca)).ok_or_else(|| {
             let found = "every certificate is unusable, or disabled by OpenSSL trust settings";
             input.error(CertLoadErrorKind::NoCertificate {
                 found: found.to_owned(),
@@ -52,8 +55,19 @@ impl ServerVerifier {
             inner,
             cas,
             withdrawn,
+            constraints,
         })
     }
+}
+
+/// Returns a verifier that trusts `cas`, or `None` if none of them is usable.
+fn webpki_verifier<'a>(
+    cas: impl IntoIterator<Item = &'a ParsedCertificate>,
+) -> Option<Arc<WebPkiServerVerifier>> {
+    let mut roots = RootCertStore::empty();
+    roots.add_parsable_certificates(cas.into_iter().map(|ca| ca.der().clone()));
+    let builder = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider());
+    builder.build().ok()
 }
 
 impl ServerCertVerifier for ServerVerifier {
@@ -77,8 +91,16 @@ impl ServerCertVerifier for ServerVerifier {
             .or(Err(CertificateError::UnknownIssuer))?;
         let usable = sent.iter().filter(|ca| withdrawn.check(ca).is_ok());
         let usable: Vec<_> = usable.map(|ca| ca.der().clone()).collect();
-        self.inner
-            .verify_server_cert(end_entity, &usable, name, ocsp, now)
+        let verify = |verifier: &WebPkiServerVerifier| {
+            verifier.verify_server_cert(end_entity, &usable, name, ocsp, now)
+        };
+        let verified = verify(&self.inner)?;
+        let time = Timestamp::from_secs(now.as_secs());
+        let Some(anchors) = self.constraints.narrow_anchors(&server, time) else {
+            return Ok(verified);
+        };
+        let verified = webpki_verifier(anchors).and_then(|it| verify(&it).ok());
+        verified.ok_or_else(name_constraint_error)
     }
 
     fn verify_tls12_signature(

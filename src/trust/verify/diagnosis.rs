@@ -9,6 +9,7 @@ use super::exceptions;
 use super::path::{INTERMEDIATES_MAX, PathVerifier, check_dates};
 use super::truststore::{check_v3_ca, is_self_signed};
 use crate::x509::certificate::{CertVersion, CertificateError, ParsedCertificate};
+use crate::x509::name_constraints::NameConstraints;
 use crate::x509::signature::{self, SignatureError};
 
 /// Limits the signature checks spent on finding each certificate's issuer.
@@ -181,8 +182,9 @@ fn check_name_constraints(
         return Ok(());
     }
     for (index, ca) in path.iter().enumerate() {
-        let mut below = path[..index].iter().map(|it| it.extensions());
-        if below.any(|below| ca.extensions().has_unsupported_constraint_on(below)) {
+        if let Some(constraints) = NameConstraints::of(ca)
+            && (path[..index].iter()).any(|below| constraints.is_beyond_webpki(below))
+        {
             return Err(unsupported(ca, Feature::NAME_CONSTRAINTS));
         }
     }

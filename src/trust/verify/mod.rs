@@ -1,10 +1,12 @@
 //! Peer certificate verification: trust anchors, path validation, revocation and identity rules.
 
 pub(crate) mod anchor_origin;
+pub(crate) mod constraints;
 mod diagnosis;
 pub(crate) mod error;
 mod exceptions;
 pub(crate) mod identity;
+mod issuers;
 pub(crate) mod path;
 pub(crate) mod revocation;
 pub(crate) mod signature_cache;

@@ -6,11 +6,13 @@
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
+use std::iter::repeat;
 use std::sync::{Arc, OnceLock};
 
 use rustls::pki_types::{CertificateDer, ServerName, SignatureVerificationAlgorithm};
 
 use super::anchor_origin::AnchorOrigin;
+use super::constraints::InheritedConstraints;
 use super::error::{NotCaReason, VerifyError};
 use super::identity::IdentityRules;
 use super::revocation::RevocationList;
@@ -19,8 +21,10 @@ use super::withdrawal::{self, Withdrawn};
 use crate::x509::certificate::ParsedCertificate;
 use crate::x509::distinguished_name::DistinguishedName;
 use crate::x509::fingerprint::Fingerprint;
+use crate::x509::name_constraints::NameConstraints;
 use crate::x509::names::CertNames;
 use crate::x509::signature;
+use phalanx_common::Timestamp;
 
 /// The trusted certificates, in the order they are tried, and the rules that go with them.
 #[derive(Clone, Debug, Default)]
@@ -46,6 +50,8 @@ pub(crate) struct TrustedCertificate {
     ca_status: Result<(), NotCaReason>,
     /// An error if the certificate, or a listed CA that it depends on, is revoked or disabled.
     withdrawal: Result<(), VerifyError>,
+    /// The listed CAs whose name constraints this certificate may inherit.
+    constraints: Arc<InheritedConstraints>,
 }
 
 impl Truststore {
@@ -60,26 +66,31 @@ impl Truststore {
         }
     }
 
-    /// Replaces the revocation list, and decides which anchors are withdrawn.
+    /// Replaces the revocation list, and decides what each anchor inherits from the CAs above it.
     pub(crate) fn set_revocations(&mut self, revocations: RevocationList) {
         let listed: Vec<_> = self.anchors.iter().map(|it| &it.certificate).collect();
         let disabled = (listed.iter().copied()).filter(|it| !it.trust_settings().allows_nodes());
         self.withdrawn = Withdrawn::new(revocations, disabled);
-        let verdicts = |listed| withdrawal::verdicts(listed, &self.withdrawn);
+        let inherit = |listed: &[&ParsedCertificate]| {
+            let verdicts = withdrawal::verdicts(listed, &self.withdrawn);
+            let is_withdrawn = verdicts.iter().map(Result::is_err);
+            let constraints = InheritedConstraints::new(listed.iter().copied().zip(is_withdrawn));
+            verdicts.into_iter().zip(repeat(Arc::new(constraints)))
+        };
         // Previous anchors come last. They must not affect the current ones, so that a reload gives
         // the same result as a restart.
         let current = self.anchors.partition_point(|anchor| !anchor.is_previous);
-        let mut all = verdicts(&listed[..current]);
+        let mut all: Vec<_> = inherit(&listed[..current]).collect();
         if current < listed.len() {
-            all.extend(verdicts(&listed).split_off(current));
+            all.extend(inherit(&listed).skip(current));
         }
-        for (anchor, verdict) in self.anchors.iter_mut().zip(all) {
-            anchor.withdrawal = verdict;
+        for (anchor, inherited) in self.anchors.iter_mut().zip(all) {
+            (anchor.withdrawal, anchor.constraints) = inherited;
         }
     }
 
-    /// Decides again which anchors are withdrawn. Must be called whenever anchors are added.
-    fn mark_withdrawn(&mut self) {
+    /// Decides again what each anchor inherits. Must be called whenever anchors are added.
+    fn link_anchors(&mut self) {
         self.set_revocations(self.revocations().clone());
     }
 
@@ -170,7 +181,7 @@ impl Truststore {
             .into_iter()
             .map(|certificate| TrustedCertificate::new(certificate, origin));
         self.anchors.extend(anchors);
-        self.mark_withdrawn();
+        self.link_anchors();
     }
 
     /// Returns a copy with the chain file's certificates replaced by `chain`.
@@ -205,7 +216,7 @@ impl Truststore {
                 });
             }
         }
-        both.mark_withdrawn();
+        both.link_anchors();
         both
     }
 
@@ -267,6 +278,7 @@ impl TrustedCertificate {
             is_previous: false,
             ca_status,
             withdrawal: Ok(()),
+            constraints: Arc::default(),
         }
     }
 
@@ -295,6 +307,15 @@ impl TrustedCertificate {
     /// Fails if the certificate, or a listed CA that it depends on, is revoked or disabled.
     pub(crate) fn check_not_withdrawn(&self) -> Result<(), VerifyError> {
         self.withdrawal.clone()
+    }
+
+    /// Returns a listed CA above this one whose name constraints fail the test `permits`.
+    pub(crate) fn find_violated(
+        &self,
+        now: Timestamp,
+        permits: impl Fn(NameConstraints<'_>) -> bool,
+    ) -> Option<&ParsedCertificate> {
+        (self.constraints).find_violated(&self.certificate, now, permits)
     }
 }
 

@@ -9,12 +9,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::error::VerifyError;
+use super::issuers::Issuers;
 use super::revocation::RevocationList;
 use super::truststore::{check_anchor_ca, is_self_signed};
 use crate::x509::certificate::ParsedCertificate;
 use crate::x509::distinguished_name::{DistinguishedName, reachable};
 use crate::x509::fingerprint::Fingerprint;
-use crate::x509::signature::{SignatureError, unusable_key, verify_issued};
 
 /// Limits the signature checks that a peer's unlisted CAs can cause.
 const LINKS_MAX: usize = 8;
@@ -70,9 +70,14 @@ impl Withdrawn {
         let upwards = known.map(|ca| (ca.subject(), ca.issuer()));
         let names = reachable(vec![certificate.issuer()], upwards);
         let is_above = |ca: &&ParsedCertificate| names.contains(&ca.subject());
+        let links: Vec<_> = unlisted.into_iter().filter(is_above).collect();
+        if links.is_empty() {
+            return Ok(());
+        }
         let mut related = vec![certificate];
-        related.extend(listed.filter(is_above));
-        related.extend(unlisted.into_iter().filter(is_above).take(LINKS_MAX));
+        // A withdrawn CA may have signed one of the links under another name.
+        related.extend(listed.filter(|ca| is_above(ca) || self.check(ca).is_err()));
+        related.extend(links.into_iter().take(LINKS_MAX));
         verdicts(&related, self).swap_remove(0)
     }
 }
@@ -94,34 +99,28 @@ pub(crate) fn verdicts(
     if withdrawn.is_empty() {
         return verdicts;
     }
-    let is_ca = |index: usize| check_anchor_ca(listed[index]).is_ok();
-    let ca_id = |index: usize| (listed[index].subject(), &**listed[index].spki());
 
     // Withdraw everything below a withdrawn CA. A root depends on nobody, even if its key is also
     // cross-signed.
-    let mut by_issuer = BTreeMap::<&DistinguishedName, Vec<usize>>::new();
+    let issuers = Issuers::new(listed.iter().copied());
+    let mut by_issuer_key = BTreeMap::<Option<&[u8]>, Vec<usize>>::new();
     for index in others.into_iter().filter(|&it| !is_self_signed(listed[it])) {
-        let issuer = listed[index].issuer();
-        by_issuer.entry(issuer).or_default().push(index);
+        let key = issuers.key_of(listed[index]);
+        by_issuer_key.entry(key).or_default().push(index);
     }
-    let mut children = BTreeMap::new();
+    let mut orphans = by_issuer_key.remove(&None).unwrap_or_default();
+    // For each key, the withdrawn certificates that it signed, and the CA that withdrew them.
+    let mut children = BTreeMap::<&[u8], Vec<(usize, usize)>>::new();
     while let Some(ca) = withdrawn.pop() {
-        let Some(named) = by_issuer.get_mut(listed[ca].subject()) else {
-            continue;
-        };
-        if children.contains_key(&ca_id(ca)) {
-            continue;
-        }
-        let signed: Vec<_> = named
-            .extract_if(.., |child| {
-                may_have_signed(listed[ca], listed[*child], listed)
-            })
-            .collect();
-        for &child in &signed {
+        let key: &[u8] = listed[ca].spki();
+        let mut signed = by_issuer_key.remove(&Some(key)).unwrap_or_default();
+        signed
+            .extend(orphans.extract_if(.., |it| issuers.may_have_signed(listed[ca], listed[*it])));
+        for child in signed {
             verdicts[child] = verdicts[ca].clone();
+            withdrawn.push(child);
+            children.entry(key).or_default().push((child, ca));
         }
-        withdrawn.extend(&signed);
-        children.insert(ca_id(ca), signed);
     }
 
     // Restore whatever an unaffected certificate for the same CA still vouches for. Going in this
@@ -129,40 +128,18 @@ pub(crate) fn verdicts(
     let mut trusted: Vec<_> = (0..listed.len())
         .filter(|&index| verdicts[index].is_ok())
         .collect();
-    while let Some(ca) = trusted.pop() {
-        if children.contains_key(&ca_id(ca)) && is_ca(ca) {
-            for child in children.remove(&ca_id(ca)).unwrap_or_default() {
+    while let Some(ca) = trusted.pop().map(|index| listed[index]) {
+        if let Some(signed) = children.get_mut(&**ca.spki())
+            && check_anchor_ca(ca).is_ok()
+        {
+            let is_same_ca = |&mut (child, withdrawn): &mut (usize, usize)| {
+                [listed[child].issuer(), listed[withdrawn].subject()].contains(&ca.subject())
+            };
+            for (child, _) in signed.extract_if(.., is_same_ca) {
                 verdicts[child] = Ok(());
                 trusted.push(child);
             }
         }
     }
     verdicts
-}
-
-/// A listed certificate is trusted even if we can't verify its signature. The issuer's name then
-/// has to be enough, unless a namesake with another key is known to be the issuer.
-fn may_have_signed(
-    ca: &ParsedCertificate,
-    child: &ParsedCertificate,
-    listed: &[&ParsedCertificate],
-) -> bool {
-    is_issuer(ca, child).unwrap_or_else(|| {
-        let mut namesakes = listed.iter().filter(|it| it.subject() == ca.subject());
-        !namesakes.any(|it| it.spki() != ca.spki() && is_issuer(it, child) == Some(true))
-    })
-}
-
-/// Decides by the signature or, if that can't be verified, by matching key identifiers. Differing
-/// ones prove nothing, since a CA can be reissued with the same key and another identifier.
-fn is_issuer(ca: &ParsedCertificate, child: &ParsedCertificate) -> Option<bool> {
-    match verify_issued(child, ca) {
-        Ok(()) => Some(true),
-        Err(SignatureError::Bad) if unusable_key(ca.spki()).is_none() => Some(false),
-        Err(_) if child.is_self_issued() => Some(false),
-        Err(_) => {
-            let wanted = child.extensions().authority_key_id.as_ref()?;
-            (wanted == ca.extensions().subject_key_id.as_ref()?).then_some(true)
-        }
-    }
 }

@@ -70,10 +70,9 @@ pub(crate) struct CertExtensions {
     pub(crate) basic_constraints: Option<BasicConstraints>,
     pub(crate) key_usage: Option<KeyUsage>,
     pub(crate) extended_key_usage: Option<ExtendedKeyUsage>,
-    /// The GeneralName tags used in the subjectAltName, if there is one. The names themselves are
-    /// parsed in [`super::names`].
-    alt_name_forms: Option<BTreeSet<u32>>,
-    /// The encoded name constraints, which are enforced by webpki.
+    /// The encoded subjectAltName, which is parsed in [`super::names`].
+    pub(super) alt_names: Option<Vec<u8>>,
+    /// The encoded name constraints.
     pub(crate) name_constraints: Option<Vec<u8>>,
     /// Whether a policy extension is marked critical, which webpki only tolerates in a trust
     /// anchor.
@@ -328,24 +327,7 @@ impl CertExtensions {
         self.basic_constraints.is_some()
             || self.key_usage.is_some()
             || self.extended_key_usage.is_some()
-            || self.alt_name_forms.is_some()
-    }
-
-    /// Returns whether this CA constrains a form of name that `below` uses and webpki can't
-    /// compare. webpki reports that as a violation, whatever the name is.
-    pub(crate) fn has_unsupported_constraint_on(&self, below: &Self) -> bool {
-        let lists = self.name_constraints.as_deref().and_then(DerFields::of);
-        let subtrees = lists.into_iter().flatten().flat_map(DerFields::within);
-        let mut bases = subtrees.filter_map(|subtree| DerFields::within(subtree).next());
-        bases.any(|base| match base.tag().0 {
-            DNS_NAME | IP_ADDRESS => false,
-            // Every subject is a directory name.
-            DIRECTORY_NAME => true,
-            form => below
-                .alt_name_forms
-                .as_ref()
-                .is_some_and(|forms| forms.contains(&form)),
-        })
+            || self.alt_names.is_some()
     }
 
     fn read(list: &[X509Extension<'_>]) -> Result<Self, CertificateError> {
@@ -383,8 +365,7 @@ impl CertExtensions {
                 client_auth: value.client_auth,
             });
         } else if extension.oid == SUBJECT_ALT_NAME {
-            let names = DerFields::of(extension.value).into_iter().flatten();
-            self.alt_name_forms = Some(names.map(|name| name.tag().0).collect());
+            self.alt_names = Some(extension.value.to_vec());
         } else if extension.oid == NAME_CONSTRAINTS {
             self.name_constraints = Some(extension.value.to_vec());
         } else if extension.oid == CERTIFICATE_POLICIES {
@@ -481,8 +462,3 @@ const SUBJECT_ALT_NAME: Oid<'static> = oid!(2.5.29.17);
 const BASIC_CONSTRAINTS: Oid<'static> = oid!(2.5.29.19);
 const NAME_CONSTRAINTS: Oid<'static> = oid!(2.5.29.30);
 const EXTENDED_KEY_USAGE: Oid<'static> = oid!(2.5.29.37);
-
-// GeneralName tags (RFC 5280 §4.2.1.6).
-const DNS_NAME: u32 = 2;
-const DIRECTORY_NAME: u32 = 4;
-const IP_ADDRESS: u32 = 7;

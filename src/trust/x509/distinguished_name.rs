@@ -12,7 +12,11 @@ pub(crate) struct DistinguishedName {
 }
 
 impl DistinguishedName {
-    /// Compares two names ignoring case and spaces. Only for use in error messages.
+    pub(super) fn der(&self) -> &[u8] {
+        &self.der
+    }
+
+    /// Compares two names ignoring case and spaces. This must never be a reason to trust one.
     pub(crate) fn looks_like(&self, other: &Self) -> bool {
         let letters = |name: &Self| name.text.replace(' ', "").to_lowercase();
         letters(self) == letters(other)

@@ -1,4 +1,4 @@
-//! Tests CA rotations that stall, or that run on a slow host.
+//! Tests renewing intermediate CAs, and CA rotations that stall or meet a slow or busy node.
 
 use std::fs;
 use std::time::Duration;
@@ -6,7 +6,10 @@ use std::time::Duration;
 use phalanx::testing::wait_converged;
 use phalanx::{HandlerError, Node, Request};
 use phalanx_node::AdminHandle;
+use phalanx_test_support::{TestCa, TestCertificate};
 use phalanx_trust::ClientAuth;
+use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, KeyPair, date_time_ymd};
+use tokio::time::sleep;
 
 use super::faulty_runtime::{Fault, FaultyRuntime};
 use super::revocation::key_hash;
@@ -15,8 +18,19 @@ use crate::support::{NodeFixture, node_tests, until, with_timeout};
 node_tests!(Simulated, [tls]: slow_host_drops_old_ca_promptly,
     revoked_certificate_is_replaced_despite_objections,
     last_node_can_end_overlap_late,
+    untrusted_chain_waits_for_members,
+    expired_upper_ca_counts_once_a_member_refuses_it,
+    expired_upper_ca_is_harmless_below_a_listed_one,
+    frequent_reloads_do_not_keep_old_ca,
+    invalid_files_do_not_keep_old_ca,
+    changing_files_do_not_keep_old_ca_or_delay_revocation,
+    rare_polls_do_not_keep_old_ca,
+    rejected_edits_do_not_stop_polling,
 );
-node_tests!(Simulated, [tls, quic]: removed_ca_still_serves_mutual_tls);
+node_tests!(Simulated, [tls, quic]: removed_ca_still_serves_mutual_tls,
+    renewed_intermediate_replaces_expiring_one,
+    renewed_intermediate_replaces_expired_one,
+);
 
 /// Gives each node a certificate from a new CA.
 async fn replace_ca(fixture: &mut NodeFixture, nodes: &[&Node]) {
@@ -40,13 +54,8 @@ async fn removed_ca_still_serves_mutual_tls(mut fixture: NodeFixture) {
     wait_converged(&[&updated, &dialer, &listener]).await;
 
     replace_ca(&mut fixture, &[&updated]).await;
-    for (from, to) in [(&dialer, &updated), (&updated, &listener)] {
-        let echo = |request: Request| async { Ok::<_, HandlerError>(request.into_payload()) };
-        let _echo = to.messenger().handle("echo", echo);
-        let messenger = from.messenger();
-        let reply = with_timeout(messenger.request(to.id(), "echo", "hello")).await;
-        assert_eq!(reply.unwrap(), "hello");
-    }
+    assert_requests_arrive(&dialer, &updated).await;
+    assert_requests_arrive(&updated, &listener).await;
 }
 
 async fn revoked_certificate_is_replaced_despite_objections(mut fixture: NodeFixture) {
@@ -91,4 +100,230 @@ async fn slow_host_drops_old_ca_promptly(mut fixture: NodeFixture) {
     };
     assert!(trusts_old_ca());
     until(|| !trusts_old_ca()).await;
+}
+
+const SHORT_LIFETIME: Duration = Duration::from_secs(8);
+
+/// Returns a short-lived certificate for `root.intermediate(name)`, followed by the root.
+fn expiring_intermediate(fixture: &NodeFixture, root: &TestCa, name: &str) -> String {
+    let now = Duration::from_secs(fixture.runtime("2").wall_clock().as_secs());
+    let mut params = CertificateParams::default();
+    params.distinguished_name.push(DnType::CommonName, name);
+    params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+    params.not_after = date_time_ymd(1970, 1, 1) + now + SHORT_LIFETIME;
+    let key = TestCertificate::self_signed(name.as_bytes()).key;
+    root.sign(&params, &KeyPair::from_pem(&key).unwrap()).chain
+}
+
+/// Two members below different intermediates. Member 2's intermediate expires in a few seconds.
+struct ExpiringIntermediate {
+    one: Node,
+    two: Node,
+    /// Member 2's chain file with the renewed intermediate.
+    renewed: String,
+}
+
+impl ExpiringIntermediate {
+    async fn start(fixture: &NodeFixture) -> Self {
+        let root = TestCa::new("root");
+        let [east, west] = ["east", "west"].map(|name| root.intermediate(name));
+        let expiring = expiring_intermediate(fixture, &root, "west");
+        let (first, second) = (east.issue("node-1"), west.issue("node-2"));
+        install(fixture, "1", &first, &(east.pem() + &root.pem()));
+        install(fixture, "2", &second, &expiring);
+        let (one, two) = start_installed(fixture).await;
+        assert_requests_arrive(&one, &two).await;
+        let renewed = second.chain + &root.pem();
+        Self { one, two, renewed }
+    }
+
+    async fn renew(&self, fixture: &NodeFixture) {
+        fs::write(&fixture.files("2")[0], &self.renewed).unwrap();
+        let outcome = with_timeout(self.two.reload_tls()).await.unwrap();
+        assert!(outcome.is_renewed);
+        let expiry = |node| AdminHandle::new(node).certificate_status().unwrap();
+        until(|| expiry(&self.one).soonest.unwrap().not_after == expiry(&self.two).not_after).await;
+    }
+
+    fn is_expired(&self) -> bool {
+        AdminHandle::new(&self.two).is_certificate_expired()
+    }
+}
+
+fn install(fixture: &NodeFixture, name: &str, certificate: &TestCertificate, cas: &str) {
+    let [chain, key] = fixture.files(name);
+    fs::write(key, &certificate.key).unwrap();
+    fs::write(chain, certificate.leaf.clone() + cas).unwrap();
+}
+
+/// Starts members 1 and 2 with the files that they already have.
+async fn start_installed(fixture: &NodeFixture) -> (Node, Node) {
+    let one = fixture.builder("1").start().await.unwrap();
+    let two = fixture.builder("2").contact_point(one.addr());
+    let two = two.start().await.unwrap();
+    wait_converged(&[&one, &two]).await;
+    (one, two)
+}
+
+async fn assert_requests_arrive(one: &Node, two: &Node) {
+    for (from, to) in [(one, two), (two, one)] {
+        let echo = |request: Request| async { Ok::<_, HandlerError>(request.into_payload()) };
+        let _echo = to.messenger().handle("echo", echo);
+        let reply = with_timeout(from.messenger().request(to.id(), "echo", "hello")).await;
+        assert_eq!(reply.unwrap(), "hello");
+    }
+}
+
+async fn renewed_intermediate_replaces_expiring_one(fixture: NodeFixture) {
+    let pair = ExpiringIntermediate::start(&fixture).await;
+    let generation = pair.two.local().generation();
+    pair.renew(&fixture).await;
+    sleep(SHORT_LIFETIME * 2).await;
+    assert_requests_arrive(&pair.one, &pair.two).await;
+    assert_eq!(pair.two.local().generation(), generation);
+    assert_eq!(pair.one.diagnosis().problems, []);
+    assert!(!pair.is_expired());
+    assert!(!pair.two.reload_tls().await.unwrap().is_renewed);
+}
+
+async fn renewed_intermediate_replaces_expired_one(fixture: NodeFixture) {
+    let pair = ExpiringIntermediate::start(&fixture).await;
+    until(|| pair.is_expired()).await;
+    pair.renew(&fixture).await;
+    assert!(!pair.is_expired());
+    assert_requests_arrive(&pair.one, &pair.two).await;
+}
+
+/// Starts two members, and waits until the CA above member 2's issuing CA has expired.
+async fn outlive_upper_ca(fixture: &NodeFixture, lists_issuing_ca: bool) -> (Node, Node) {
+    let root = TestCa::new("root");
+    let issuing = root.intermediate("policy").intermediate("issuing");
+    let cas = issuing.pem() + &expiring_intermediate(fixture, &root, "policy");
+    let listed = if lists_issuing_ca { &cas } else { &root.pem() };
+    install(fixture, "1", &root.issue("node-1"), listed);
+    install(fixture, "2", &issuing.issue("node-2"), &cas);
+    let pair = start_installed(fixture).await;
+    sleep(SHORT_LIFETIME * 2).await;
+    pair
+}
+
+async fn expired_upper_ca_counts_once_a_member_refuses_it(fixture: NodeFixture) {
+    let (_one, two) = outlive_upper_ca(&fixture, false).await;
+    until(|| AdminHandle::new(&two).is_certificate_expired()).await;
+}
+
+async fn expired_upper_ca_is_harmless_below_a_listed_one(fixture: NodeFixture) {
+    let (one, two) = outlive_upper_ca(&fixture, true).await;
+    assert_requests_arrive(&one, &two).await;
+    assert!(!AdminHandle::new(&two).is_certificate_expired());
+}
+
+/// Member 2 keeps its certificate, but its intermediate moves to a root that member 1 lacks.
+async fn untrusted_chain_waits_for_members(fixture: NodeFixture) {
+    let [old, new] = ["old", "new"].map(TestCa::new);
+    let (first, second) = (old.issue("node-1"), old.intermediate("int").issue("node-2"));
+    let below = |root: &TestCa| root.intermediate("int").pem() + &old.pem() + &new.pem();
+    install(&fixture, "1", &first, &old.pem());
+    install(&fixture, "2", &second, &below(&old));
+    let (one, two) = start_installed(&fixture).await;
+
+    install(&fixture, "2", &second, &below(&new));
+    let outcome = with_timeout(two.reload_tls()).await.unwrap();
+    assert!(!outcome.is_renewed);
+    assert_eq!(outcome.waiting_for, [one.id().clone()]);
+    sleep(Duration::from_secs(25)).await;
+    assert_requests_arrive(&one, &two).await;
+
+    install(&fixture, "1", &first, &(old.pem() + &new.pem()));
+    let status = || AdminHandle::new(&two).certificate_status().unwrap();
+    until(|| status().next.is_none()).await;
+    install(&fixture, "1", &new.issue("node-1"), &new.pem());
+    let outcome = with_timeout(one.reload_tls_without_overlap()).await;
+    assert_eq!(outcome.unwrap().distrusted, [].into());
+}
+
+/// Replaces the CA, and then calls `disturb` twice a second until `two` has dropped the old CA.
+async fn assert_drops_old_ca(
+    fixture: &mut NodeFixture,
+    (one, two): &(Node, Node),
+    mut disturb: impl AsyncFnMut(&NodeFixture),
+) {
+    replace_ca(fixture, &[two, one]).await;
+    let trusts_old_ca = || {
+        let status = AdminHandle::new(two).certificate_status().unwrap();
+        let mut previous = status.previous_anchors.iter();
+        previous.any(|it| it.subject == "CN=ours")
+    };
+    assert!(trusts_old_ca());
+    with_timeout(async {
+        while trusts_old_ca() {
+            disturb(fixture).await;
+            sleep(Duration::from_millis(500)).await;
+        }
+    })
+    .await;
+}
+
+async fn frequent_reloads_do_not_keep_old_ca(mut fixture: NodeFixture) {
+    let pair = fixture.pair().await;
+    let reload = async |_: &NodeFixture| drop(pair.1.reload_tls().await.unwrap());
+    assert_drops_old_ca(&mut fixture, &pair, reload).await;
+}
+
+async fn invalid_files_do_not_keep_old_ca(mut fixture: NodeFixture) {
+    let pair = fixture.pair().await;
+    let damage = async |fixture: &NodeFixture| fs::write(&fixture.files("2")[1], "").unwrap();
+    assert_drops_old_ca(&mut fixture, &pair, damage).await;
+}
+
+async fn changing_files_do_not_keep_old_ca_or_delay_revocation(mut fixture: NodeFixture) {
+    let pair = fixture.pair().await;
+    let list = fixture.files("2")[0].with_extension("revoked");
+    fs::write(&list, "# none").unwrap();
+    let path = Some(list.clone());
+    let reload = (pair.1).reload_tls_with(|tls| tls.revoked_certificates = path);
+    reload.await.unwrap();
+    let mut edits = 0;
+    let mut edit = async |fixture: &NodeFixture| {
+        edits += 1;
+        fs::write(&fixture.files("2")[1], edits.to_string()).unwrap();
+    };
+    assert_drops_old_ca(&mut fixture, &pair, &mut edit).await;
+
+    let chain = fs::read_to_string(&fixture.files("1")[0]).unwrap();
+    fs::write(list, key_hash(&chain)).unwrap();
+    with_timeout(async {
+        while pair.1.live().len() > 1 {
+            edit(&fixture).await;
+            sleep(Duration::from_millis(500)).await;
+        }
+    })
+    .await;
+}
+
+async fn rare_polls_do_not_keep_old_ca(mut fixture: NodeFixture) {
+    let one = fixture.start("1", None).await;
+    fixture.issue("2");
+    let two = fixture.builder("2").contact_point(one.addr());
+    let two = two.configure(|config| config.reload_interval = Duration::from_hours(24));
+    let two = two.start().await.unwrap();
+    wait_converged(&[&one, &two]).await;
+    assert_drops_old_ca(&mut fixture, &(one, two), async |_| {}).await;
+}
+
+async fn rejected_edits_do_not_stop_polling(fixture: NodeFixture) {
+    let one = fixture.start("1", None).await;
+    let presented = || AdminHandle::new(&one).certificate_status().unwrap().subject;
+    let renewed = TestCa::new("ours").intermediate("renewed");
+    let mut params = CertificateParams::default();
+    params.distinguished_name.push(DnType::CommonName, "next");
+    install(&fixture, "1", &renewed.issue_with(&params), &renewed.pem());
+    with_timeout(async {
+        while presented() != "CN=next" {
+            let reload = one.reload_tls_with(|tls| tls.trusted_certificates = Some("".into()));
+            reload.await.unwrap_err();
+            sleep(Duration::from_millis(500)).await;
+        }
+    })
+    .await;
 }

@@ -17,9 +17,7 @@ use crate::support::{now, wait_until};
 use crate::tls::openssl_recipes::NodeCertFiles;
 
 #[test]
-fn new_chain_above_same_certificate_warns_once() {
-    const WARNING: &str = "next certificate or a restart";
-    const SUCCESS: &str = "the certificate files are loaded";
+fn any_change_to_presented_chain_is_a_renewal() {
     let roots = [TestCa::new("old"), TestCa::new("new")];
     // Both have the same name and key.
     let [issuing, reissued] = roots.each_ref().map(|root| root.intermediate("issuing"));
@@ -45,24 +43,25 @@ fn new_chain_above_same_certificate_warns_once() {
     wait_for_view(&[&broker], &alive(0..1));
     let mut expected = Vec::new();
     let unrelated = roots[0].intermediate("unrelated");
-    for (chain, outcome) in [
-        (first.chain.clone() + &roots[0].pem(), SUCCESS),
-        (first.chain.clone() + &unrelated.pem(), SUCCESS),
-        (first.leaf.clone() + &reissued.pem(), WARNING),
-        (first.chain.clone(), SUCCESS),
-        (first.chain.clone() + &reissued.pem(), WARNING),
-        (second.leaf.clone() + &reissued.pem(), SUCCESS),
+    for (chain, is_renewed) in [
+        (first.chain.clone() + &roots[0].pem(), false),
+        (first.chain.clone() + &unrelated.pem(), false),
+        (first.leaf.clone() + &reissued.pem(), true),
+        (first.chain.clone(), true),
+        (first.chain.clone() + &reissued.pem(), true),
+        (second.leaf.clone() + &reissued.pem(), true),
     ] {
         let staged = files.chain.with_extension("new");
         fs::write(&staged, chain).unwrap();
         fs::rename(staged, &files.chain).unwrap();
-        expected.push(outcome);
-        // Releasing the replaced files' CAs takes further polls, which must log neither line.
-        wait_until(outcome, TIMEOUT, || {
+        expected.push(is_renewed);
+        // Releasing the replaced files' CAs must not log the line again.
+        wait_until("the reload is logged once", TIMEOUT, || {
             let log = broker.process.stderr();
             let outcomes: Vec<_> = log
                 .lines()
-                .filter_map(|line| [WARNING, SUCCESS].into_iter().find(|it| line.contains(*it)))
+                .filter(|line| line.contains("the certificate files are loaded"))
+                .map(|line| line.contains("is_renewed=true"))
                 .collect();
             let is_released = broker.get("/certificates")?["previous_anchors"] == json!([]);
             (outcomes == expected && is_released)
