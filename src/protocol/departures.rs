@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use crate::live_view::{LiveMember, LiveView, weight};
-use phalanx_gossip::member::{Generation, Lifecycle, MemberId};
+use phalanx_gossip::member::{Generation, Lifecycle};
 use phalanx_gossip::swim::Member;
 use phalanx_gossip::wire::hash::short_hash;
 
@@ -56,12 +56,12 @@ impl Departures {
     pub fn last_return(
         &self,
         view: &LiveView,
-        owner: &MemberId,
+        owner: &LiveMember,
         key: &[u8],
         mut keep: impl FnMut(&LiveMember) -> bool,
     ) -> Option<u64> {
         let key = short_hash(key);
-        let rank = view.get(owner).filter(|it| keep(it))?.rank(key);
+        let rank = keep(owner).then(|| owner.rank(key))?;
         if view.iter().any(|it| it.rank(key) > rank && keep(it)) {
             return None;
         }
@@ -80,9 +80,10 @@ mod tests {
     #[test]
     fn dropping_old_departures_hides_none_and_spares_most_keys() {
         let mut node = node(None);
-        let (view, own) = (LiveView::new(&node), node.local().id().clone());
+        let view = LiveView::new(&node);
+        let own = view.get(node.local().id()).unwrap();
         let returns = |departures: &Departures| {
-            let last_return = |key| departures.last_return(&view, &own, &[key], |_| true);
+            let last_return = |key| departures.last_return(&view, own, &[key], |_| true);
             Vec::from_iter((0..64).map(|key| last_return(key).unwrap()))
         };
         let (mut departures, mut needless) = (Departures::default(), 0);

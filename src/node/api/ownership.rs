@@ -68,9 +68,9 @@ impl Node {
         keep: impl FnMut(&LiveMember) -> bool,
     ) -> Option<u64> {
         self.read_ownership(|it| {
-            let departures = &it.departures;
+            let (departures, local) = (&it.departures, it.local.as_ref()?);
             // Neither term ever decreases, so the sum changes whenever one of them does.
-            Some(it.epoch + departures.last_return(&it.view, self.id(), key.as_ref(), keep)?)
+            Some(it.epoch + departures.last_return(&it.view, local, key.as_ref(), keep)?)
         })?
     }
 
@@ -113,14 +113,9 @@ impl Node {
         let shared = &self.shared;
         if !shared.ownership.is_started() {
             let core = shared.core();
-            shared
-                .ownership
-                .start(&core, self.live(), shared.clock.now());
+            let (view, now) = (self.live(), shared.clock.now());
+            shared.ownership.start(&core, view, &shared.suspension, now);
         }
-        let (wall_time, now) = (shared.clock.wall(), shared.clock.now());
-        if shared.suspension.shows_gap(now, wall_time) {
-            return None;
-        }
-        shared.ownership.read(now, read)
+        shared.ownership.read(&shared.clock, read)
     }
 }

@@ -8,22 +8,33 @@
 //! Nothing is tracked or sent until the application first asks. From then on, readers take no lock,
 //! and writers are serialised by the state machine's lock.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
-use arc_swap::ArcSwapOption;
+use arc_swap::ArcSwap;
 
+use super::suspension::SuspensionDetector;
+use crate::runtime::clock::NodeClock;
 use phalanx_common::Timestamp;
 use phalanx_gossip::member::{Lifecycle, MemberId};
 use phalanx_gossip::swim::Member;
 use phalanx_gossip::wire::standing::Standing;
-use phalanx_protocol::{Departures, Event, LiveView, Membership, MembershipOutput, Reachability};
+use phalanx_protocol::{
+    Departures, Event, LiveMember, LiveView, Membership, MembershipOutput, Reachability,
+};
+
+/// How far the wall clock may lag behind the driver's last reading before it counts as set back.
+const CLOCK_SLACK: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Default)]
 pub(crate) struct OwnershipPublisher {
-    latest: ArcSwapOption<Ownership>,
-    /// When the node will count as paused unless the driver runs again, in milliseconds.
-    paused_at: AtomicU64,
+    latest: OnceLock<ArcSwap<Ownership>>,
+    /// The snapshot is valid between these wall-clock times, in milliseconds. Outside them, the
+    /// node has been paused or suspended, or its clock was stepped, and the driver has yet to react.
+    /// The wall clock alone covers all three, which saves readers from checking two clocks.
+    valid_from: AtomicU64,
+    valid_until: AtomicU64,
     is_stopped: AtomicBool,
 }
 
@@ -32,6 +43,8 @@ pub(crate) struct OwnershipPublisher {
 pub(crate) struct Ownership {
     pub(crate) epoch: u64,
     pub(crate) view: Arc<LiveView>,
+    /// This node's entry in `view`, unless it is draining.
+    pub(crate) local: Option<LiveMember>,
     pub(crate) departures: Arc<Departures>,
     service: Service,
     /// The last view in which this node was serving.
@@ -52,19 +65,25 @@ enum Service {
 
 impl OwnershipPublisher {
     /// Starts tracking ownership, unless another thread got there first.
-    pub(crate) fn start(&self, core: &Membership, view: Arc<LiveView>, now: Timestamp) {
-        if self.is_started() {
-            return;
-        }
-        let service = Service::Idle.next(core, now);
-        self.store_deadline(core);
-        self.latest.store(Some(Arc::new(Ownership {
-            epoch: 0,
-            served_view: (service == Service::Active).then(|| Arc::clone(&view)),
-            view,
-            departures: Arc::default(),
-            service,
-        })));
+    pub(crate) fn start(
+        &self,
+        core: &Membership,
+        view: Arc<LiveView>,
+        suspension: &SuspensionDetector,
+        now: Timestamp,
+    ) {
+        self.latest.get_or_init(|| {
+            let service = Service::Idle.next(core, now);
+            self.store_validity(core, suspension, now);
+            ArcSwap::from_pointee(Ownership {
+                epoch: 0,
+                local: view.get(core.local().id()).cloned(),
+                served_view: (service == Service::Active).then(|| Arc::clone(&view)),
+                view,
+                departures: Arc::default(),
+                service,
+            })
+        });
     }
 
     /// Applies the last input's pending outputs, which led to `view`. Returns the members that have
@@ -75,9 +94,10 @@ impl OwnershipPublisher {
         view: &Arc<LiveView>,
         now: Timestamp,
     ) -> Vec<MemberId> {
-        let Some(previous) = self.latest.load_full() else {
+        let Some(latest) = self.latest.get() else {
             return Vec::new();
         };
+        let previous = latest.load_full();
         let mut next = Ownership::clone(&previous);
         next.view = Arc::clone(view);
         next.service = previous.service.next(core, now);
@@ -94,21 +114,30 @@ impl OwnershipPublisher {
         if next.is_same_as(&previous) {
             return Vec::new();
         }
-        self.latest.store(Some(Arc::new(next)));
+        next.local = view.get(core.local().id()).cloned();
+        latest.store(Arc::new(next));
         previous.members_to_notify(core, view)
     }
 
-    /// Notes the driver's next wakeup. This must follow [`Self::update_from`], or a reader could
-    /// combine the new deadline with a snapshot from before a pause.
-    pub(crate) fn extend_deadline(&self, core: &Membership) {
+    /// Keeps the snapshot valid until the driver's next wakeup is overdue by a pause. This must
+    /// follow [`Self::update_from`], or a reader could accept a snapshot from before the last pause.
+    pub(crate) fn renew(&self, core: &Membership, suspension: &SuspensionDetector, now: Timestamp) {
         if self.is_started() {
-            self.store_deadline(core);
+            self.store_validity(core, suspension, now);
         }
     }
 
-    fn store_deadline(&self, core: &Membership) {
-        let paused_at = core.paused_at().map_or(u64::MAX, Timestamp::as_millis);
-        self.paused_at.store(paused_at, Ordering::Release);
+    fn store_validity(&self, core: &Membership, suspension: &SuspensionDetector, now: Timestamp) {
+        // A fresh offset would hide a suspension that the state machine doesn't know about yet.
+        let offset = suspension.offset();
+        let millis = |at| offset.to_wall_time(at).as_millis();
+        // A node that is alone never counts as paused, and may not wake up for a long time.
+        let (from, until) = match core.paused_at() {
+            Some(paused_at) => (millis(now - CLOCK_SLACK), millis(paused_at)),
+            None => (0, u64::MAX),
+        };
+        self.valid_from.store(from, Ordering::Release);
+        self.valid_until.store(until, Ordering::Release);
     }
 
     pub(crate) fn stop(&self) {
@@ -116,17 +145,22 @@ impl OwnershipPublisher {
     }
 
     pub(crate) fn is_started(&self) -> bool {
-        self.latest.load().is_some()
+        self.latest.get().is_some()
     }
 
-    /// Calls `read` with the latest snapshot, if the node may serve at `now`.
-    pub(crate) fn read<T>(&self, now: Timestamp, read: impl FnOnce(&Ownership) -> T) -> Option<T> {
-        let is_paused = now.as_millis() >= self.paused_at.load(Ordering::Acquire);
-        if is_paused || self.is_stopped.load(Ordering::Acquire) {
+    /// Calls `read` with the latest snapshot, if the node may serve right now.
+    pub(crate) fn read<T>(
+        &self,
+        clock: &NodeClock,
+        read: impl FnOnce(&Ownership) -> T,
+    ) -> Option<T> {
+        let valid =
+            self.valid_from.load(Ordering::Acquire)..self.valid_until.load(Ordering::Acquire);
+        if !valid.contains(&clock.wall().as_millis()) || self.is_stopped.load(Ordering::Acquire) {
             return None;
         }
-        let latest = self.latest.load();
-        latest.as_deref().filter(|it| it.is_serving()).map(read)
+        let latest = self.latest.get()?.load();
+        latest.is_serving().then(|| read(&latest))
     }
 }
 

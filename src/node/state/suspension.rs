@@ -4,18 +4,20 @@
 //! Only the wall clock shows the gap. The driver checks it on every wakeup, but an application's
 //! thread may run first, so handles check it too.
 
-use std::sync::atomic::{AtomicI64, Ordering};
+use std::time::Duration;
+
+use parking_lot::Mutex;
 
 use crate::runtime::clock::NodeClock;
-use phalanx_common::Timestamp;
+use phalanx_common::{Timestamp, WallClock};
 
 /// The shortest gap that counts. Anything less could be the time between reading the two clocks.
-const GAP_MILLIS_MIN: i64 = 250;
+const GAP_MIN: Duration = Duration::from_millis(250);
 
 #[derive(Debug, Default)]
 pub(crate) struct SuspensionDetector {
-    /// How far the wall clock was ahead at the driver's last wakeup.
-    offset_millis: AtomicI64,
+    /// The wall clock's offset at the driver's last wakeup.
+    offset: Mutex<WallClock>,
 }
 
 impl SuspensionDetector {
@@ -27,16 +29,15 @@ impl SuspensionDetector {
 
     /// Returns whether these simultaneous readings show a gap since the last [`Self::record`].
     pub(crate) fn shows_gap(&self, now: Timestamp, wall_time: Timestamp) -> bool {
-        offset_millis(now, wall_time) - self.offset_millis.load(Ordering::Acquire) >= GAP_MILLIS_MIN
+        wall_time >= self.offset.lock().to_wall_time(now) + GAP_MIN
     }
 
-    /// Records simultaneous readings, once the state machine knows about any gap that they show.
-    pub(crate) fn record(&self, now: Timestamp, wall_time: Timestamp) {
-        let offset = offset_millis(now, wall_time);
-        self.offset_millis.store(offset, Ordering::Release);
+    pub(crate) fn offset(&self) -> WallClock {
+        *self.offset.lock()
     }
-}
 
-fn offset_millis(now: Timestamp, wall_time: Timestamp) -> i64 {
-    wall_time.as_millis().cast_signed() - now.as_millis().cast_signed()
+    /// Records an offset, once the state machine knows about any gap that led to it.
+    pub(crate) fn record(&self, offset: WallClock) {
+        *self.offset.lock() = offset;
+    }
 }

@@ -296,7 +296,14 @@ fn epoch_ends_before_node_notices_suspension() {
         runtime.inject(faulty_runtime::Fault::Suspended(SETTLE));
         assert_eq!(node.ownership_epoch(), None);
         sleep(SETTLE).await;
-        assert!(node.ownership_epoch() > before);
+        let resumed = node.ownership_epoch();
+        assert!(resumed > before);
+
+        // A clock that was set back could hide a pause.
+        runtime.inject(faulty_runtime::Fault::None);
+        assert_eq!(node.ownership_epoch(), None);
+        sleep(Duration::from_secs(3)).await;
+        assert!(node.ownership_epoch() >= resumed);
         Ok(())
     });
 }
