@@ -50,6 +50,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
         .member_id(id)
         .bind(address)
         .contact_point(dns_name)
+        .contact_points_complete(true)
         .role(Role::Gateway)
         .configure(|config| config.cluster_size = 0)
         .credentials(Credentials::files("certs/dev.pem", "certs/dev.key"))

@@ -61,9 +61,9 @@ impl Swim {
         if wakeup == Wakeup::Paused {
             self.context.report(SwimEvent::Paused { duration: late_by });
         }
-        // After a sleep this long, other members may have dropped tombstones. During a shorter
-        // sleep, they only lose a tombstone if they restart or an operator removes it.
-        if late_by >= self.context.config.tombstone_ttl_min() {
+        // By now the cluster has stopped telling this node about leaves, and any member that has
+        // restarted since has no tombstones for them.
+        if late_by >= self.context.config.failure_timeout {
             self.handle_suspension(now);
         }
         self.finish(now);

@@ -8,14 +8,14 @@
 //! | 1 | 4, the update's kind |
 //! | 1 | the length of the rest |
 //! | 1 | the standing |
-//! | 0 or 8 | the sender's view hash, unless the message already carries it |
+//! | 0 or 8 | the hash of the sender's live ids, unless it is new |
 
 const KIND: u8 = 4;
 
 /// What a member says about its own reachability.
 ///
-/// A member that is `Settled` only says so when acking a ping that stated a standing, so a healthy
-/// cluster sends no extra bytes.
+/// A member that is `Settled` normally only says so when acking a ping that stated a standing, so a
+/// healthy cluster sends no extra bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Standing {
     /// The member has just started, and has yet to reach a connected member.
@@ -33,22 +33,19 @@ impl Standing {
     const ALL: [Self; 4] = [Self::New, Self::Unsure, Self::Connected, Self::Settled];
 
     /// Appends the standing to an encoded message.
-    pub fn encode(self, view: Option<u64>, out: &mut Vec<u8>) {
-        out.extend([KIND, if view.is_some() { 9 } else { 1 }, self as u8]);
-        out.extend(view.into_iter().flat_map(u64::to_be_bytes));
+    pub fn encode(self, ids: Option<u64>, out: &mut Vec<u8>) {
+        out.extend([KIND, if ids.is_some() { 9 } else { 1 }, self as u8]);
+        out.extend(ids.into_iter().flat_map(u64::to_be_bytes));
     }
 
-    /// Reads the standing and view hash from the bytes that follow a message, if they are there.
+    /// Reads the standing and ids hash from the bytes that follow a message, if they are there.
     pub(super) fn decode(bytes: &[u8]) -> Option<(Self, Option<u64>)> {
         let [KIND, len, rest @ ..] = bytes else {
             return None;
         };
-        let (number, view) = rest.get(..usize::from(*len))?.split_first()?;
+        let (number, ids) = rest.get(..usize::from(*len))?.split_first()?;
         let standing = *Self::ALL.get(usize::from(*number))?;
-        Some((
-            standing,
-            view.first_chunk().copied().map(u64::from_be_bytes),
-        ))
+        Some((standing, ids.first_chunk().copied().map(u64::from_be_bytes)))
     }
 }
 
@@ -64,12 +61,12 @@ mod tests {
                 (None, &[4, 1, number][..]),
                 (Some(0x0102), &[4, 9, number, 0, 0, 0, 0, 0, 0, 1, 2]),
             ];
-            for (view, expected) in cases {
+            for (ids, expected) in cases {
                 let mut bytes = Vec::new();
-                standing.encode(view, &mut bytes);
+                standing.encode(ids, &mut bytes);
                 assert_eq!(bytes, expected);
                 bytes.extend(b"further updates");
-                assert_eq!(Standing::decode(&bytes), Some((standing, view)));
+                assert_eq!(Standing::decode(&bytes), Some((standing, ids)));
                 assert_eq!(unknown_update_len(&bytes), Some(expected.len()));
             }
         }

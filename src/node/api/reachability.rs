@@ -11,13 +11,16 @@ impl Node {
     /// A node stops expecting a member that leaves or exits, and a dead one once most of the rest
     /// have dropped that member too. A member that has only just joined counts only if it answers,
     /// and an even split goes to the side with the lowest id. With the default timings and healthy
-    /// links, the smaller side of a partition knows within 15 seconds.
+    /// links, the smaller side of a partition knows within 15 seconds. A node with three or more
+    /// [voters](crate::NodeBuilder::voters) counts only them.
     ///
     /// This needs no settings, so it suits fleets whose members come and go. It is only a local
     /// observation, though. If two sides must never act at once, use [`Node::quorum`].
     ///
     /// The result is [`Reachability::Unknown`] just after a pause, and until a new node has heard
-    /// from a connected member, unless it is the oldest. A stopped node reports [`Reachability::CutOff`].
+    /// from a connected member, unless it is the oldest. A stopped node reports
+    /// [`Reachability::CutOff`]. To let DNS end a wrong status, see
+    /// [`contact_points_complete`](crate::NodeBuilder::contact_points_complete).
     ///
     /// # Examples
     ///

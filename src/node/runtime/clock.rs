@@ -51,6 +51,11 @@ impl NodeClock {
         self.anchor + self.started.elapsed()
     }
 
+    /// Returns how long the node has been running.
+    pub(crate) fn uptime(&self) -> Duration {
+        self.started.elapsed()
+    }
+
     /// Returns how long it is until `deadline`, or zero if it has passed.
     pub(crate) fn until(&self, deadline: Timestamp) -> Duration {
         deadline.saturating_since(self.now())

@@ -25,6 +25,8 @@ pub struct MembershipOptions {
     pub handshake_timeout: Duration,
     /// Whether to verify a joiner's advertised address by dialing it back.
     pub dial_back: DialBackPolicy,
+    /// Whether the contact points list every member, which gives them the last word on reachability.
+    pub contact_points_complete: bool,
     /// Whether to keep retrying even if most contact points refuse this node permanently.
     pub join_retry_refused: bool,
     /// Whether this node may become ready even if its contact points disagree with it about using

@@ -57,6 +57,8 @@ impl Membership {
             .map(|addr| SocketAddr::new(addr.ip().to_canonical(), addr.port()))
             .collect();
         self.outgoing.confirm_contacts(&addrs);
+        self.reachability
+            .handle_lookup(&mut self.context, point, &addrs);
         let step = self.discovery.handle_resolved(&self.context, point, &addrs);
         self.dispatch_discovery(step);
     }

@@ -2,13 +2,26 @@
 //!
 //! A new process knows nothing of the members that died before it joined, so it can't tell a
 //! minority from a small cluster. It therefore waits until it hears from a connected member. When a
-//! whole cluster starts there is none, so the oldest member goes first.
+//! whole cluster starts there is none, so the oldest member goes first. If the contact points are
+//! complete, that member must first find most of their addresses among its live members.
 
 use std::time::Duration;
 
+use super::listing::Listing;
 use crate::context::MembershipContext;
+use crate::interface::ContactPoint;
 use phalanx_common::Timestamp;
 use phalanx_gossip::wire::standing::Standing;
+
+/// What keeps a new process from calling itself connected.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum AdmissionWait {
+    /// The process has yet to hear from a connected member.
+    ConnectedMember,
+    /// Nor are most of its complete contact points live members. Holds those that aren't, as
+    /// addresses if they have resolved.
+    Listed(Vec<ContactPoint>),
+}
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Admission {
@@ -26,11 +39,14 @@ pub(super) enum Admission {
 }
 
 impl Admission {
-    /// Returns whether the process may report `Connected`. The oldest member does so from the
-    /// start, so that a node that has been running alone isn't interrupted by its first joiner.
+    /// Returns whether the process may report `Connected`. Unless the contact points have the last
+    /// word, the oldest member does so from the start, so that a node that has been running alone
+    /// isn't interrupted by its first joiner.
     pub(super) fn allows_connected(self, context: &MembershipContext) -> bool {
         match self {
-            Self::Alone | Self::Admitted => true,
+            Self::Admitted => true,
+            _ if context.options.contact_points_complete => false,
+            Self::Alone => true,
             Self::Meeting | Self::Founding(_) => is_oldest(context),
             Self::Waiting(_) => false,
         }
@@ -53,12 +69,14 @@ impl Admission {
         };
     }
 
-    /// Founds the cluster if it is time to, and this is the oldest member.
-    pub(super) fn advance(&mut self, context: &MembershipContext) {
-        if let Self::Founding(at) | Self::Waiting(at) = *self
-            && at <= context.now
-            && is_oldest(context)
-        {
+    /// Founds the cluster if it is time to, this is the oldest member, and the listing agrees.
+    pub(super) fn advance(&mut self, context: &MembershipContext, listing: &Listing) {
+        let is_due = match *self {
+            Self::Alone => context.options.contact_points_complete,
+            Self::Founding(at) | Self::Waiting(at) => at <= context.now,
+            Self::Admitted | Self::Meeting => false,
+        };
+        if is_due && is_oldest(context) && listing.awaited(context).is_empty() {
             *self = Self::Admitted;
         }
     }

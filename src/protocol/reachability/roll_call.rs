@@ -2,10 +2,8 @@
 //!
 //! Such a node would take minutes to suspect a large cluster. A failed probe therefore starts a
 //! *roll call*, during which a member also counts as silent unless this node has heard from it since
-//! that probe began. Hearing from a handful of members ends the call. Even an overloaded node has
-//! usually done so already, and then pings nobody.
-
-use std::collections::BTreeSet;
+//! that probe began. Hearing from a handful of members ends the call. An overloaded node keeps
+//! hearing from members, however late, so its call is usually over before it has pinged anyone.
 
 use rand::seq::IteratorRandom;
 
@@ -36,12 +34,12 @@ impl RollCall {
     }
 
     /// Pings a few of the silent members over UDP.
-    pub(super) fn ping(
+    pub(super) fn ping<'a>(
         context: &mut MembershipContext,
-        silent: &BTreeSet<MemberId>,
+        silent: impl Iterator<Item = &'a MemberId>,
     ) -> Vec<MemberId> {
         let count = answers_needed(context);
-        let sample = silent.iter().cloned().sample(&mut context.rng, count);
+        let sample = silent.cloned().sample(&mut context.rng, count);
         for id in &sample {
             context.swim.ping_member(context.now, id);
         }

@@ -1,9 +1,10 @@
 //! The network model shared by both simulators.
 //!
-//! This covers nodes, links, latency, fault rules, TCP, seeded randomness and certificates, along
-//! with the list of invariants.
+//! This covers nodes, links, latency, fault rules, TCP, DNS, seeded randomness and certificates,
+//! along with the list of invariants.
 
 pub(crate) mod ca;
+pub(crate) mod dns;
 pub(crate) mod fabric;
 pub(crate) mod fault_rule;
 pub(crate) mod latency;

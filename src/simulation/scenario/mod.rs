@@ -68,7 +68,7 @@ pub use spec::fault::{
 };
 pub use spec::link::{DistributionSpec, LatencyRange, LatencySpec, LinkSpec, LossSpec};
 pub use spec::scenario::{
-    GroupSpec, NetworkSpec, NodesSpec, Scenario, ScenarioCost, StartSchedule,
+    DnsSpec, GroupSpec, NetworkSpec, NodesSpec, Scenario, ScenarioCost, StartSchedule,
 };
 pub use spec::selector::{NodeSelector, NodeSpec};
 pub use spec::settings::{ConfigOverrides, setting_advice};

@@ -30,6 +30,7 @@ const FORMATS: &[(&str, &str)] = &[
 /// The types with a table of their own, each with the text and anchor used to link to it.
 const SECTIONS: &[(&str, &str, &str)] = &[
     ("NodesSpec", "cluster", "describing-the-nodes"),
+    ("DnsSpec", "name", "dns"),
     ("GroupSpec", "group", "groups"),
     ("StartSchedule", "schedule", "start-times"),
     ("CertificateSpec", "certificate", "certificates"),

@@ -9,7 +9,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::time::Duration;
 
+use crate::model::dns::{DnsLag, ProcessLog};
 use crate::model::nodes::NodeId;
+use phalanx_common::Timestamp;
 
 /// A DNS record with this name overrides all other records.
 const WILDCARD: &str = "*";
@@ -26,6 +28,9 @@ pub(super) struct AddressTable {
     unrouted: BTreeSet<NodeId>,
     /// DNS overrides. An empty list makes the name fail to resolve.
     records: BTreeMap<String, Vec<IpAddr>>,
+    /// The name that follows the processes, if the test has defined one.
+    pub(super) fleet_name: Option<(String, DnsLag)>,
+    pub(super) processes: ProcessLog,
     /// Lookup delays for names that resolve slowly.
     pub(super) lookup_delays: BTreeMap<String, Duration>,
 }
@@ -78,13 +83,16 @@ impl AddressTable {
         hosts.find_map(|(host, ips)| ips.contains(&target).then_some(host))
     }
 
-    /// Returns the DNS override for `name`, if any.
-    pub(super) fn record(&self, name: &str) -> Option<&[IpAddr]> {
+    /// Returns the addresses for `name`, if it is overridden or follows the processes.
+    pub(super) fn record(&self, now: Timestamp, name: &str) -> Option<Vec<IpAddr>> {
         let record = self
             .records
             .get(WILDCARD)
             .or_else(|| self.records.get(name));
-        record.map(Vec::as_slice)
+        record.cloned().or_else(|| {
+            let (_, lag) = self.fleet_name.as_ref().filter(|(it, _)| it == name)?;
+            Some(self.processes.listed(now, *lag))
+        })
     }
 }
 
@@ -93,6 +101,35 @@ fn is_same_network(one: IpAddr, other: IpAddr) -> bool {
         (IpAddr::V4(one), IpAddr::V4(other)) => one.octets()[0] == other.octets()[0],
         (IpAddr::V6(one), IpAddr::V6(other)) => one.octets()[0] == other.octets()[0],
         _ => false,
+    }
+}
+
+impl super::Testbed {
+    /// Defines a DNS name that lists every running node, as a headless Service does.
+    ///
+    /// The name lists a node `add_after` it has started, and drops it `remove_after` it has stopped
+    /// or crashed. Partitions and pauses don't affect it. From now on, builders returned by
+    /// [`Testbed::node`](Self::node) have this name as their only contact point.
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// # mod phalanx { pub(crate) use phalanx_simulation as simulation; }
+    /// # use std::time::Duration;
+    /// phalanx::simulation::for_each_seed([1], async |network| {
+    ///     network.define_dns_name("workers", Duration::from_secs(5), Duration::from_secs(30));
+    ///     let one = network.node("1").contact_points_complete(true).start().await?;
+    ///     let _two = network.node("2").contact_points_complete(true).start().await?;
+    ///     one.wait_until(|live| live.len() == 2).await?;
+    ///     Ok(())
+    /// });
+    /// ```
+    pub fn define_dns_name(&self, name: &str, add_after: Duration, remove_after: Duration) {
+        let lag = DnsLag {
+            add_after,
+            remove_after,
+        };
+        self.network.lock().addresses.fleet_name = Some((name.to_owned(), lag));
     }
 }
 

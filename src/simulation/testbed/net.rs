@@ -171,6 +171,14 @@ impl SimNet {
 
     pub(super) fn observe(&mut self, node: NodeId, change: NodeChange<'_>) {
         let now = self.now();
+        match change {
+            NodeChange::Started(_) => {
+                let ip = self.addr(node).ip();
+                self.addresses.processes.record_start(now, node, ip);
+            }
+            NodeChange::Stopped => self.addresses.processes.record_end(now, node),
+            _ => {}
+        }
         self.running.apply(now, node, change, &mut self.transcript);
     }
 
@@ -178,6 +186,7 @@ impl SimNet {
     pub(super) fn close_ports(&mut self, node: NodeId, text: &str) {
         self.record_activity(node, ProcessState::Down, text);
         self.running.remove(node);
+        self.addresses.processes.record_end(self.now(), node);
         let host = &mut self.hosts[node.index()];
         host.listeners.clear();
         host.udp_sockets.clear();

@@ -1,9 +1,9 @@
-//! Tracks members that haven't acked since this node resumed from being suspended.
+//! Tracks members that may have gone while this node was suspended or cut off.
 //!
-//! When a node resumes after several minutes, its view still lists members that have since left. If
-//! the rest of the cluster has restarted in the meantime, the other nodes have no tombstones for
-//! those members and would add them back. To prevent this, a stale member's record is left out of
-//! both gossip and sync pages.
+//! When a node returns after an absence, its view still lists members that have since left. If the
+//! rest of the cluster has restarted in the meantime, the other nodes have no tombstones for those
+//! members and would add them back. To prevent this, a stale member's record is left out of both
+//! gossip and sync pages, until the member acks or a connected member turns out to list it too.
 //!
 //! Updates that were sitting in the node's socket buffers are just as old as its view, so members
 //! discovered right after resuming are also considered stale.
@@ -38,6 +38,18 @@ impl StaleMembers {
             backlog_until,
             is_ping_due: true,
         };
+    }
+
+    /// Marks a member as stale until it next acks.
+    pub(crate) fn insert(&mut self, index: MemberIndex) {
+        self.members.insert(index);
+    }
+
+    /// Handles a connected member that lists the same live members as this node.
+    pub(crate) fn handle_confirmed_view(&mut self, now: Timestamp) {
+        if now >= self.backlog_until {
+            self.members.clear();
+        }
     }
 
     /// Returns the members to ping. They are only returned once after each suspension.

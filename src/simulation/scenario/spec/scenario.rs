@@ -93,8 +93,11 @@ pub struct NodesSpec {
     /// Groups with their own settings.
     #[serde(deserialize_with = "super::lenient::or_empty")]
     pub groups: Vec<GroupSpec>,
-    /// Contact points (default: `n1`).
+    /// Contact points (default: the `dns` name if there is one, otherwise `n1`).
     pub contacts: Option<NodeSelector>,
+    /// Defines a DNS name that lists every running node.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub dns: Option<DnsSpec>,
     /// Enables TLS.
     #[serde(deserialize_with = "super::lenient::boolean")]
     pub tls: bool,
@@ -133,6 +136,17 @@ pub struct GroupSpec {
     pub config: Option<ConfigOverrides>,
     /// When the group starts.
     pub start: Option<StartSchedule>,
+}
+
+/// How far the DNS name lags behind the nodes. Partitions and pauses don't affect it.
+#[derive(Clone, Copy, Debug, Default, Deserialize, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(default, deny_unknown_fields)]
+pub struct DnsSpec {
+    /// Delay between a node starting and the name listing it.
+    pub add_after: DurationSpec,
+    /// Delay between a node stopping or vanishing and the name dropping it.
+    pub remove_after: DurationSpec,
 }
 
 /// When nodes start.

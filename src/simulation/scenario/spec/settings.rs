@@ -161,6 +161,7 @@ fn advice_if_unsimulated(key: &SettingKey) -> Option<&'static str> {
         &table::CLUSTER_ID,
         &table::CLUSTER_NAME,
         &table::CLUSTER_SIZE,
+        &table::CONTACT_POINTS_COMPLETE,
         &table::DIAL_BACK,
         &table::HANDSHAKE_TIMEOUT,
         &table::HOSTNAME_VERIFICATION,
@@ -180,7 +181,7 @@ fn advice_if_unsimulated(key: &SettingKey) -> Option<&'static str> {
     Some(match key.spec.group {
         Group::Membership => return None,
         _ if applied.iter().any(|row| key.is(row)) => return None,
-        _ if key.is(&table::CONTACT_POINTS) => "use `nodes.contacts`",
+        _ if key.is(&table::CONTACT_POINTS) => "use `nodes.contacts` or `nodes.dns`",
         _ if key.is(&table::TOKEN_FILE) => "set the token itself under `nodes.config`",
         _ if key.is(&table::ZONE) => "use a group's `zone`",
         Group::Security => "use `nodes.certificate` and the `certificate` fault",

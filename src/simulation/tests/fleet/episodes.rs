@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::workers::{Fleet, Stop, TOLERANCE, Verdict, contact_point};
+use super::workers::{Fleet, LOSS_WINDOW, Stop, TOLERANCE, Verdict};
 use crate::engine::clock::{ClockChange, ClockSelection};
 use crate::model::nodes::LinkSet;
 use crate::tests::secs;
@@ -10,25 +10,24 @@ use crate::{FaultEffect, FaultRule, Latency, NodeId, RuleId};
 use phalanx_gossip::member::MemberState;
 use phalanx_protocol::Reachability::{Connected, CutOff};
 
-const WORKERS_MAX: usize = 100;
+pub(super) const WORKERS_MAX: usize = 100;
 const COLD_START_TIME: Duration = secs(15);
 const JOIN_TIME: Duration = secs(3);
-const NOTICE_TIME: Duration = secs(15);
+pub(super) const NOTICE_TIME: Duration = secs(15);
 /// How long a minority may take to notice on links that are slow, or have only just healed.
 const SLOW_NOTICE_TIME: Duration = secs(60);
-const RECOVERY_TIME: Duration = secs(5);
+/// How long a worker may take to declare a whole fleet dead with little or no help.
+const ALONE_TIME: Duration = secs(180);
+pub(super) const RECOVERY_TIME: Duration = secs(5);
 
 impl Fleet {
     /// Starts the fleet within a second, sometimes with one clock set wrong.
     pub(super) fn cold_start(&mut self) -> Verdict {
-        let len = match self.rng.below(20) {
-            0..12 => self.pick(2, 12),
-            12..18 => self.pick(13, 30),
-            _ => self.pick(31, WORKERS_MAX),
-        };
+        let len = self.setup.len;
         let contacts: Vec<_> = NodeId::first(len.min(3) as u32).collect();
         let nodes: Vec<_> = (0..len).map(|_| self.add_worker(&contacts)).collect();
-        if self.one_in(4) {
+        // A slow clock would find the certificates not yet valid.
+        if self.one_in(4) && !self.setup.has_tls {
             let node = nodes[self.rng.below(len)];
             self.set_clock_back(node);
         }
@@ -44,9 +43,11 @@ impl Fleet {
     }
 
     pub(super) fn run_random_episode(&mut self) -> Verdict {
-        match self.rng.below(13) {
+        match self.rng.below(22) {
             _ if self.workers.len() < 2 => self.scale_out(),
             0 => self.scale_out(),
+            // Without UDP, proving an exit takes a witness, which the last survivor lacks.
+            2 | 4 | 14 | 15 if !self.setup.has_udp => self.flap_once(),
             1 => self.scale_in(),
             2 => self.churn(),
             3 => self.replace_hosts(),
@@ -56,14 +57,24 @@ impl Fleet {
             7 | 8 => self.partition(),
             9 => self.repeat_partition(),
             10 => self.replace_lost_majority(),
-            _ => self.flap(),
+            11 | 12 => self.flap(),
+            13 => self.scale_in_while_publishing(),
+            14 => self.return_after_turnover(),
+            15 => self.reject_after_kills(),
+            16 => self.mute(),
+            17 => self.outlast_tombstones(),
+            _ if self.setup.has_tls && self.one_in(2) => self.distrust_the_rest(),
+            18 if self.setup.is_complete => self.lose_most(),
+            19 if self.setup.is_complete => self.hang_and_kill_most(),
+            20 if self.setup.is_complete => self.replace_minority(),
+            _ => self.flap_once(),
         }?;
         self.settle()
     }
 
     /// Lets the fleet become stable, after which every worker must be connected.
-    fn settle(&mut self) -> Verdict {
-        self.run_for(self.window().max(secs(45)))?;
+    pub(super) fn settle(&mut self) -> Verdict {
+        self.run_for(secs(45))?;
         self.expect_within(Duration::ZERO, &self.workers.clone(), Connected)
     }
 }
@@ -82,8 +93,17 @@ impl Fleet {
     fn scale_in(&mut self) -> Verdict {
         for _ in 0..3 {
             self.stop_workers(WORKERS_MAX, Stop::Vanish);
-            self.run_for(self.window() + secs(1))?;
+            self.run_for(LOSS_WINDOW + secs(1))?;
         }
+        Ok(())
+    }
+
+    /// Does the same while the workers' records keep changing.
+    pub(super) fn scale_in_while_publishing(&mut self) -> Verdict {
+        self.note("publish load".to_owned());
+        self.is_publishing = true;
+        self.scale_in()?;
+        self.is_publishing = false;
         Ok(())
     }
 
@@ -120,7 +140,7 @@ impl Fleet {
                 self.start_workers(usize::from(self.workers.len() <= len).min(self.room()));
             self.workers.extend(joiners);
             self.stop_workers(1, Stop::Vanish);
-            self.run_for(self.window() * 2 / len as u32)?;
+            self.run_for(LOSS_WINDOW * 2 / len as u32)?;
         }
         Ok(())
     }
@@ -177,7 +197,7 @@ impl Fleet {
             self.note("pause 1".to_owned());
             self.network.pause(self.away[0]);
         }
-        self.run_for(self.window() + secs(1))?;
+        self.run_for(LOSS_WINDOW + secs(1))?;
         self.scale_in()?;
         match cut {
             Some(cut) => self.network.remove_rule(cut),
@@ -185,6 +205,41 @@ impl Fleet {
         }
         self.note("return".to_owned());
         self.rejoin_within(TOLERANCE)
+    }
+
+    /// Isolates or freezes a worker while the fleet shrinks gracefully and restarts, so that only
+    /// that worker remembers the leavers.
+    pub(super) fn return_after_turnover(&mut self) -> Verdict {
+        if self.workers.len() < 4 {
+            return Ok(());
+        }
+        self.away = self.draw(1);
+        let (absent, cut) = (self.away[0], self.cut(FaultEffect::Cut));
+        let is_frozen = self.one_in(2);
+        if is_frozen {
+            self.note("pause 1".to_owned());
+            self.network.pause(absent);
+        }
+        self.run_for(secs(10))?;
+        let staying = self.pick(3, 4).min(self.workers.len());
+        for node in self.draw(self.workers.len() - staying) {
+            self.network.leave(node);
+        }
+        self.note("leave and restart".to_owned());
+        for node in self.workers.clone() {
+            self.run_for(secs(4))?;
+            self.network.restart(node);
+            self.refresh_contacts(node);
+        }
+        self.run_for(secs(4))?;
+        self.network.remove_rule(cut);
+        if is_frozen {
+            self.network.resume(absent);
+        }
+        self.note("return".to_owned());
+        self.refresh_contacts(absent);
+        self.expect_for(secs(60), &self.workers.clone(), true)?;
+        self.rejoin_within(ALONE_TIME)
     }
 }
 
@@ -247,11 +302,7 @@ impl Fleet {
         self.run_for(down)?;
         self.network.start(node);
         self.away.insert(0, node);
-        // The worker looks its contact points up again, and DNS lists both sides.
-        let all = [&self.workers[..], &self.away].concat();
-        let contacts: Vec<_> = all.iter().map(contact_point).collect();
-        self.network
-            .command(node, |core, now| core.join(now, &contacts));
+        self.refresh_contacts(node);
         self.expect_minority_stopped(secs(10))
     }
 
@@ -306,7 +357,7 @@ impl Fleet {
     }
 
     /// Sends away up to half the workers. In an even split, the lowest id stays.
-    fn choose_minority(&mut self) {
+    pub(super) fn choose_minority(&mut self) {
         let half = self.workers.len() / 2;
         let count = [1, half, self.pick(1, half)][self.rng.below(3)];
         self.away = self.draw(count);
@@ -319,7 +370,7 @@ impl Fleet {
         }
     }
 
-    fn cut(&mut self, effect: FaultEffect) -> RuleId {
+    pub(super) fn cut(&mut self, effect: FaultEffect) -> RuleId {
         self.note(format!("{effect} {}", self.away.len()));
         let partition = FaultRule::partition(&[&self.away, &self.workers]);
         self.network.add_rule(FaultRule {
@@ -328,11 +379,11 @@ impl Fleet {
         })
     }
 
-    fn expect_minority_stopped(&mut self, duration: Duration) -> Verdict {
+    pub(super) fn expect_minority_stopped(&mut self, duration: Duration) -> Verdict {
         self.expect_for(duration, &self.away.clone(), false)
     }
 
-    fn rejoin_within(&mut self, limit: Duration) -> Verdict {
+    pub(super) fn rejoin_within(&mut self, limit: Duration) -> Verdict {
         let all = [&self.workers[..], &self.away].concat();
         self.expect_within(limit, &all, Connected)?;
         self.workers.append(&mut self.away);
@@ -369,11 +420,11 @@ impl Fleet {
         WORKERS_MAX - self.workers.len()
     }
 
-    fn pick(&mut self, min: usize, max: usize) -> usize {
+    pub(super) fn pick(&mut self, min: usize, max: usize) -> usize {
         self.rng.between(min as u64, max as u64) as usize
     }
 
-    fn one_in(&mut self, count: usize) -> bool {
+    pub(super) fn one_in(&mut self, count: usize) -> bool {
         self.rng.below(count) == 0
     }
 }

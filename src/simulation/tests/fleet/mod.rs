@@ -6,42 +6,160 @@
 //! * Workers whose views have matched for 30 s agree on whether they are connected.
 //! * A worker that no fault has singled out never stops for 30 s.
 //!
-//! Histories stay within what the rule can tell apart. The fleet guide lists the rest.
+//! Half the fleets set `contactPointsComplete`, and some use TLS, voters or no UDP. Histories stay
+//! within what the rule can tell apart, and the fleet guide lists the rest.
 
 mod episodes;
+mod minorities;
+mod named;
+mod voters;
 mod workers;
 
-use phalanx_test_support::seeds;
-use workers::{Fleet, Verdict};
+use std::time::Duration;
+
+use crate::model::rng::SimRng;
+use crate::tests::secs;
+use episodes::WORKERS_MAX;
+use phalanx_gossip::wire::standing::Standing;
+use phalanx_test_support::{quick_or_full, seeds};
+use workers::{Fleet, LOSS_WINDOW, Setup, Stop, Verdict};
+
+fn random_setup(seed: u64) -> Setup {
+    let mut rng = SimRng::new(seed, "setup");
+    let len = match rng.below(20) {
+        0..12 => rng.between(2, 12),
+        12..18 => rng.between(13, 30),
+        _ => rng.between(31, WORKERS_MAX as u64),
+    } as usize;
+    // Handshakes make larger fleets too slow to simulate by the hundred.
+    let is_small = len <= 12;
+    Setup {
+        len,
+        is_complete: rng.below(2) == 0,
+        has_tls: is_small && rng.below(5) == 0,
+        has_udp: !(is_small && rng.below(6) == 0),
+        voters: [3, 5]
+            .get(rng.below(20))
+            .map_or(0, |it| if *it < len { *it } else { 0 }),
+    }
+}
 
 fn run_history(seed: u64) -> Verdict {
-    let mut fleet = Fleet::new(seed);
+    let mut fleet = Fleet::new(seed, random_setup(seed));
     fleet.cold_start()?;
+    if fleet.setup.voters > 0 {
+        fleet.cut_off_few_voters()?;
+        fleet.settle()?;
+        return fleet.lose_all_but_voters();
+    }
     for _ in 0..3 {
         fleet.run_random_episode()?;
     }
     Ok(())
 }
 
-#[track_caller]
-fn check_histories(seeds: impl Iterator<Item = u64>) {
-    let run = |seed| {
-        run_history(seed)
-            .err()
-            .map(|it| format!("seed {seed}: {it}"))
-    };
-    let failures: Vec<_> = seeds.filter_map(run).collect();
+#[test]
+fn fleets_keep_their_promises() {
+    let run = |seed| Some(format!("seed {seed}: {}", run_history(seed).err()?));
+    let failures: Vec<_> = seeds(1..=200).filter_map(run).collect();
     assert!(failures.is_empty(), "{}", failures.join("\n"));
 }
 
-#[test]
-fn fleets_keep_their_promises() {
-    check_histories(seeds(1..=200));
+#[track_caller]
+fn started(seed: u64, setup: Setup) -> Fleet {
+    let mut fleet = Fleet::new(seed, setup);
+    fleet.cold_start().unwrap();
+    fleet
 }
 
-/// One of 44 survivors was slower than the rest to gather witnesses, and stopped at the next loss.
+/// Runs one episode on a stable fleet.
+#[track_caller]
+fn check(setup: Setup, episode: impl Fn(&mut Fleet) -> Verdict) {
+    for seed in seeds(1..=5) {
+        let verdict = episode(&mut started(seed, setup));
+        assert_eq!(verdict, Ok(()), "seed {seed}");
+    }
+}
+
+#[test]
+fn returning_worker_does_not_bring_back_leavers() {
+    for seed in [1, 2, 3, 4] {
+        let verdict = started(seed, Setup::of(20)).return_after_turnover();
+        assert_eq!(verdict, Ok(()), "seed {seed}");
+    }
+}
+
+#[test]
+fn changing_metadata_does_not_delay_excusing() {
+    check(Setup::of(40), Fleet::scale_in_while_publishing);
+}
+
+/// Returns how long after losing a third of the hosts every survivor has excused them.
+fn time_to_excuse(len: usize) -> Duration {
+    let mut fleet = started(1, Setup::of(len));
+    fleet.stop_workers(len / 3, Stop::Vanish);
+    let is_done = |fleet: &Fleet| {
+        fleet.workers.iter().all(|node| {
+            let swim = fleet.network.membership(*node).unwrap().swim();
+            swim.view().live_len() == fleet.workers.len() && swim.standing() == Standing::Settled
+        })
+    };
+    let mut elapsed = Duration::ZERO;
+    while !is_done(&fleet) && elapsed <= LOSS_WINDOW {
+        fleet.run_for(secs(1)).unwrap();
+        elapsed += secs(1);
+    }
+    elapsed
+}
+
 #[test]
 #[ignore = "slow without --release"]
-fn survivors_of_large_loss_agree() {
-    check_histories([5090].into_iter());
+fn time_to_excuse_does_not_grow_with_fleet() {
+    for len in quick_or_full(vec![15, 100], vec![15, 30, 100, 300, 1_000]) {
+        let time = time_to_excuse(len);
+        println!("{len} workers: {time:?}");
+        assert!(time <= LOSS_WINDOW, "{len} workers");
+    }
+}
+
+#[test]
+fn earlier_kills_do_not_hide_rejecting_firewall() {
+    check(Setup::of(64), Fleet::reject_after_kills);
+}
+
+#[test]
+fn workers_that_distrust_the_rest_are_cut_off() {
+    let setup = Setup {
+        has_tls: true,
+        ..Setup::of(5)
+    };
+    check(setup, Fleet::distrust_the_rest);
+}
+
+#[test]
+fn brief_heal_does_not_delay_notice_without_udp() {
+    let setup = Setup {
+        has_udp: false,
+        ..Setup::of(12)
+    };
+    check(setup, Fleet::flap_once);
+}
+
+#[test]
+#[ignore = "slow without --release"]
+fn mute_workers_notice_among_hundred() {
+    check(Setup::of(100), Fleet::mute);
+}
+
+#[test]
+fn minority_stays_cut_off_after_tombstones_expire() {
+    check(Setup::of(7), Fleet::outlast_tombstones);
+}
+
+#[test]
+#[ignore = "slow without --release"]
+fn minority_stays_cut_off_through_churn() {
+    let mut fleet = started(1, Setup::of(7));
+    fleet.away = fleet.draw(2);
+    assert_eq!(fleet.run_jobs_in_minority(1_100, secs(2)), Ok(()));
 }

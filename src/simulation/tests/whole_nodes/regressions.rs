@@ -988,8 +988,8 @@ fn seeds_that_found_bugs_keep_their_promises() {
     });
 }
 
-/// n5 is lost while n1 is paused, and the others restart. With no tombstones left, they accept n1's
-/// record of n5 when it resumes, and must then remove n5 themselves.
+/// n5 is lost while n1 is briefly paused, and the others restart. With no tombstones left, they
+/// accept n1's record of n5 when it resumes, and must then remove n5 themselves.
 #[test]
 fn restarted_nodes_remove_lost_member_from_outdated_view() {
     for_each_seed([1], async |network| {
@@ -1001,13 +1001,13 @@ fn restarted_nodes_remove_lost_member_from_outdated_view() {
             },
             ..base()
         };
-        let faults = "[{at: 5s, for: 19s, pause: n1}, {at: 7s, for: 500ms, crash: n2}, \
+        let faults = "[{at: 5s, for: 9s, pause: n1}, {at: 7s, for: 500ms, crash: n2}, \
                        {at: 7s, for: 500ms, crash: n3}, {at: 7s, for: 500ms, crash: n4}]";
         let report = run(network.clone(), setup, Some(faults)).await?;
         let transcript = network.transcript();
         let is_revived = transcript.changes().any(|change| {
             (change.subject, change.from) == (NodeId(4), None)
-                && transcript.elapsed(change.at) >= secs(24)
+                && transcript.elapsed(change.at) >= secs(14)
         });
         assert!(is_revived, "a restarted node should hear of n5 from n1");
         keeps_promises(&report)
