@@ -7,6 +7,7 @@ mod cert_renewal;
 mod flapping;
 mod idle_connections;
 mod impostor;
+mod join_cost;
 mod live_view;
 mod messages;
 mod metadata;
