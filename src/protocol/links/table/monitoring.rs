@@ -124,6 +124,27 @@ impl LinkTable {
         self.least_needed(links)
     }
 
+    /// Returns whether the connections cover a fair sample of a cluster that is too large for them to
+    /// cover it all. A further dial would then only displace another connection.
+    pub(crate) fn is_sample(&self, context: &MembershipContext) -> bool {
+        context.swim.view().live_len() > MONITORED_MAX
+            && self.members().count() >= MONITORED_MAX / 2
+    }
+
+    /// Picks the peers of up to `count` random connections.
+    pub(crate) fn sample_connected(
+        &self,
+        context: &mut MembershipContext,
+        count: usize,
+    ) -> Vec<MemberId> {
+        let peers = self.members().map(|(_, peer)| peer);
+        peers
+            .sample(&mut context.rng, count)
+            .into_iter()
+            .cloned()
+            .collect()
+    }
+
     /// Picks a random live member that we're already connected to.
     pub(crate) fn random_connected(&self, context: &mut MembershipContext) -> Option<MemberId> {
         let peers = self.members().map(|(_, peer)| peer);

@@ -1,8 +1,10 @@
 //! Tests what one member's arrival costs a settled cluster.
 
-use crate::tests::{formed, secs};
-use crate::{FaultRule, Network, NetworkOptions, NodeId};
-use phalanx_test_support::seeds;
+use std::time::Duration;
+
+use crate::tests::{TEN_MS, formed, secs, valid_for, with_tls};
+use crate::{FaultEffect, FaultRule, LossModel, Network, NetworkOptions, NodeId};
+use phalanx_test_support::{quick_or_full, seeds};
 
 fn bytes_sent(network: &Network, nodes: &[NodeId]) -> u64 {
     let sent = |node: &NodeId| network.traffic(*node).all_sent().bytes;
@@ -38,5 +40,68 @@ fn return_does_not_repeat_every_leave_to_everyone() {
         let (quiet, busy) = (cost_of_return(0, seed), cost_of_return(100, seed));
         println!("{quiet} bytes without leaves, {busy} with");
         assert!(busy < 2 * quiet, "{busy} bytes against {quiet}");
+    }
+}
+
+/// Returns the id of the latest connection that each node has dialed and still holds.
+fn latest_dials(network: &Network, nodes: &[NodeId]) -> Vec<Option<phalanx_protocol::LinkId>> {
+    let latest = |node: &NodeId| {
+        let links = network.membership(*node).unwrap().connections().members();
+        links
+            .map(|(link, _)| link)
+            .filter(|it| it.is_dialed())
+            .max()
+    };
+    nodes.iter().map(latest).collect()
+}
+
+/// Adds a member to a settled TLS cluster. Returns how long it took to reach every view, and how
+/// many of the other members dialed anyone meanwhile.
+fn join_settled(size: u32, loss_percent: u32, seed: u64) -> (Duration, usize) {
+    let (mut network, mut nodes) =
+        with_tls(size + 1, NetworkOptions::default(), seed, valid_for(86_400));
+    let joiner = nodes.pop().unwrap();
+    nodes.iter().for_each(|node| network.start(*node));
+    network.run_for(secs(120)).unwrap();
+    if loss_percent > 0 {
+        let loss = FaultEffect::Lose(LossModel::percent(loss_percent));
+        network.add_rule(FaultRule::everywhere(None, loss));
+    }
+
+    let before = latest_dials(&network, &nodes);
+    network.start(joiner);
+    let time = network.run_until(secs(30), TEN_MS, Network::views_are_complete);
+    let after = latest_dials(&network, &nodes);
+    let dialers = before.iter().zip(&after).filter(|(old, new)| new > old);
+    (
+        time.unwrap().expect("the join should spread"),
+        dialers.count(),
+    )
+}
+
+#[test]
+#[ignore = "slow without --release"]
+fn join_makes_no_other_member_dial() {
+    for size in quick_or_full(vec![150], vec![150, 400]) {
+        for seed in seeds(1..=3) {
+            let (time, dialers) = join_settled(size, 0, seed);
+            println!("{size} members: known after {time:?}, {dialers} dialers");
+            // The contact point dials back, and a probe that overtakes the news starts a sync.
+            assert!(
+                dialers <= size as usize / 30,
+                "{dialers} of {size} members dialed"
+            );
+            assert!(time < secs(1), "{time:?}");
+        }
+    }
+}
+
+#[test]
+#[ignore = "slow without --release"]
+fn join_spreads_despite_packet_loss() {
+    for seed in seeds(1..=3) {
+        let (time, _) = join_settled(150, 20, seed);
+        println!("known after {time:?}");
+        assert!(time < secs(15), "{time:?}");
     }
 }
