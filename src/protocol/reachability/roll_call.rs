@@ -23,13 +23,23 @@ const ANSWERS_MAX: usize = 8;
 pub(super) struct RollCall {
     /// Only what has been heard since this time counts as an answer.
     pub(super) since: Timestamp,
+    /// This is fixed at the start. An isolated node's view keeps shrinking, so the answers from a
+    /// brief heal would otherwise become enough later on.
+    answers_needed: usize,
 }
 
 impl RollCall {
+    pub(super) fn new(context: &MembershipContext, since: Timestamp) -> Self {
+        Self {
+            since,
+            answers_needed: answers_needed(context),
+        }
+    }
+
     /// Returns whether enough members have answered for the member list to take over. A node that is
     /// cut off needs twice as many, or the last few members on its own side could end the status.
     pub(super) fn is_answered(self, context: &MembershipContext, is_cut_off: bool) -> bool {
-        let needed = answers_needed(context) * if is_cut_off { 2 } else { 1 };
+        let needed = self.answers_needed * if is_cut_off { 2 } else { 1 };
         self.answers(context).count() >= needed
     }
 

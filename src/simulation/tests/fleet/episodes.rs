@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::workers::{Fleet, LOSS_WINDOW, Stop, TOLERANCE, Verdict};
+use super::workers::{Fleet, Stop, TOLERANCE, Verdict};
 use crate::engine::clock::{ClockChange, ClockSelection};
 use crate::model::nodes::LinkSet;
 use crate::tests::secs;
@@ -93,7 +93,7 @@ impl Fleet {
     fn scale_in(&mut self) -> Verdict {
         for _ in 0..3 {
             self.stop_workers(WORKERS_MAX, Stop::Vanish);
-            self.run_for(LOSS_WINDOW + secs(1))?;
+            self.run_for(self.window() + secs(1))?;
         }
         Ok(())
     }
@@ -140,7 +140,7 @@ impl Fleet {
                 self.start_workers(usize::from(self.workers.len() <= len).min(self.room()));
             self.workers.extend(joiners);
             self.stop_workers(1, Stop::Vanish);
-            self.run_for(LOSS_WINDOW * 2 / len as u32)?;
+            self.run_for(self.steady_window() * 2 / len as u32)?;
         }
         Ok(())
     }
@@ -197,7 +197,7 @@ impl Fleet {
             self.note("pause 1".to_owned());
             self.network.pause(self.away[0]);
         }
-        self.run_for(LOSS_WINDOW + secs(1))?;
+        self.run_for(self.window() + secs(1))?;
         self.scale_in()?;
         match cut {
             Some(cut) => self.network.remove_rule(cut),

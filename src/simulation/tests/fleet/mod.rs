@@ -105,7 +105,7 @@ fn time_to_excuse(len: usize) -> Duration {
         })
     };
     let mut elapsed = Duration::ZERO;
-    while !is_done(&fleet) && elapsed <= LOSS_WINDOW {
+    while !is_done(&fleet) && elapsed <= secs(60) {
         fleet.run_for(secs(1)).unwrap();
         elapsed += secs(1);
     }
@@ -118,7 +118,7 @@ fn time_to_excuse_does_not_grow_with_fleet() {
     for len in quick_or_full(vec![15, 100], vec![15, 30, 100, 300, 1_000]) {
         let time = time_to_excuse(len);
         println!("{len} workers: {time:?}");
-        assert!(time <= LOSS_WINDOW, "{len} workers");
+        assert!(time <= secs(25), "{len} workers");
     }
 }
 
@@ -162,4 +162,11 @@ fn minority_stays_cut_off_through_churn() {
     let mut fleet = started(1, Setup::of(7));
     fleet.away = fleet.draw(2);
     assert_eq!(fleet.run_jobs_in_minority(1_100, secs(2)), Ok(()));
+}
+
+/// An isolated worker got almost enough answers during a brief heal, and its view then shrank.
+#[test]
+#[ignore = "slow without --release"]
+fn old_answers_do_not_end_roll_call() {
+    assert_eq!(run_history(201_292), Ok(()));
 }

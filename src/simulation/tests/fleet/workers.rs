@@ -20,8 +20,6 @@ const STEP: Duration = Duration::from_millis(250);
 pub(super) const TOLERANCE: Duration = secs(30);
 /// How long after the first survivor of a loss the last one may resume.
 const RESUME_SPREAD: Duration = secs(15);
-/// The period in which fewer workers must vanish than stay.
-pub(super) const LOSS_WINDOW: Duration = secs(30);
 pub(super) const DNS_LAG: DnsLag = DnsLag {
     add_after: secs(5),
     remove_after: secs(30),
@@ -86,6 +84,8 @@ pub(super) struct Fleet {
     /// When each worker was first started.
     started_at: Vec<Timestamp>,
     vanished_at: Vec<Timestamp>,
+    /// The largest size so far.
+    peak_len: usize,
     /// When each worker was last connected or away.
     excused_at: BTreeMap<NodeId, Timestamp>,
     /// Each worker's view, and since when it has had that view.
@@ -114,6 +114,7 @@ impl Fleet {
             away: Vec::new(),
             started_at: Vec::new(),
             vanished_at: Vec::new(),
+            peak_len: 0,
             excused_at: BTreeMap::new(),
             views: BTreeMap::new(),
             agreed_at: Timestamp::ZERO,
@@ -184,7 +185,7 @@ impl Fleet {
     /// Stops up to `count` random workers, as long as fewer will have vanished recently than stay.
     pub(super) fn stop_workers(&mut self, count: usize, stop: Stop) {
         let now = self.network.now();
-        let since = now - LOSS_WINDOW;
+        let since = now - self.window();
         let mut stopped = 0;
         while stopped < count {
             let vanished = self.vanished_at.iter().filter(|at| **at >= since).count();
@@ -207,6 +208,16 @@ impl Fleet {
         if stopped > 0 {
             self.note(format!("{stop:?} {stopped}"));
         }
+    }
+
+    /// Returns the period in which fewer workers must vanish than stay.
+    pub(super) const fn window(&self) -> Duration {
+        secs(if self.peak_len > 30 { 30 } else { 20 })
+    }
+
+    /// Returns the same for losses that never let up, since views then seldom match.
+    pub(super) const fn steady_window(&self) -> Duration {
+        secs(if self.peak_len > 30 { 60 } else { 20 })
     }
 
     fn publish_load(&mut self) {
@@ -269,6 +280,7 @@ impl Fleet {
             if let Some(node) = nodes.find(|node| !self.network.is_running(**node)) {
                 return self.fail(&format!("{node:?} has stopped"));
             }
+            self.peak_len = self.peak_len.max(self.workers.len());
             self.publish_load();
             self.check_workers_keep_working()?;
             self.check_one_view_has_one_status()?;
