@@ -22,7 +22,7 @@ use crate::tests::secs;
 use episodes::WORKERS_MAX;
 use phalanx_gossip::wire::standing::Standing;
 use phalanx_test_support::{quick_or_full, seeds};
-use workers::{Fleet, LOSS_WINDOW, Setup, Stop, Verdict};
+use workers::{Fleet, Setup, Stop, Verdict};
 
 fn random_setup(seed: u64) -> Setup {
     let mut rng = SimRng::new(seed, "setup");
