@@ -24,6 +24,10 @@ issue --id 0,1 --settings yaml
 issue --id 2 --settings env
 issue --id east --settings yaml
 issue --id west --settings env
+# Punctuation in a common name is escaped with brackets, so this rule both starts and ends with one.
+name='(Zürich) {memberId}.example (east)'
+issue --id 3 --cn "$name" --settings yaml
+issue --id 4 --cn "$name" --settings env
 
 # Node 1 stays revoked, while node 2's revocation is undone by commenting out its entry.
 "$phalanx" certs revoke node1.pem --to revoked.txt
@@ -59,6 +63,18 @@ zeebe.broker.cluster:
 ---
 END
 "$phalanx" config check --config windows.yaml --settings-only
+
+# Explicit list elements are taken literally, even if they look like lists themselves.
+cat >lists.yaml <<'END'
+zeebe.broker.cluster.metadata: ["dsn=db;name=shop", "tags=a,b=c"]
+END
+"$phalanx" config check --config lists.yaml --settings-only
+cat >lists.env <<'END'
+ZEEBE_BROKER_CLUSTER_METADATA_0_=dsn=db;name=shop
+ZEEBE_BROKER_CLUSTER_METADATA_1_=tags=a,b=c
+END
+mapfile -t variables <lists.env
+env "${variables[@]}" "$phalanx" config check --settings-only
 
 cat >reachability.yaml <<'END'
 duration: PT1M

@@ -123,6 +123,46 @@ fn saved_settings_keep_every_value() {
 }
 
 #[test]
+fn saved_rule_with_escaped_punctuation_admits_only_its_own_names() {
+    for (settings, id) in [("node3.yaml", 3), ("node4.env", 4)] {
+        for files in SavedFiles::with(settings) {
+            let loaded = files.explicit_settings(settings, "broker");
+            let rule = "[(]Zürich[)] {memberId}[.]example [(]east[)]";
+            assert_eq!(loaded["commonName[0]"], rule, "{settings}");
+
+            let inspect = |id| {
+                let args = format!("certs inspect node{id}.pem --id {id}");
+                let mut command = files.command_with(settings, &args);
+                if settings.ends_with(".env") {
+                    // `certs inspect` only reads the environment along with a file.
+                    command.args(["--config", "/dev/null"]);
+                }
+                command
+            };
+            succeed(inspect(id));
+            let (code, output, errors) = run(&mut inspect(0));
+            let shown = output + &errors;
+            assert_ne!(code, Some(0), "{shown}");
+            assert!(shown.contains("IdentityMismatch"), "{shown}");
+        }
+    }
+}
+
+#[test]
+fn saved_list_elements_stay_whole() {
+    for settings in ["lists.yaml", "lists.env"] {
+        for files in SavedFiles::with(settings) {
+            let expected = json!({
+                "metadata[0]": "dsn=db;name=shop",
+                "metadata[1]": "tags=a,b=c",
+            });
+            let loaded = files.explicit_settings(settings, "broker");
+            assert_eq!(loaded, expected, "{settings}");
+        }
+    }
+}
+
+#[test]
 fn saved_utf16_settings_keep_every_value() {
     for files in SavedFiles::with("windows.yaml") {
         let expected = json!({
