@@ -133,7 +133,7 @@ fn book_snippets_match_example_sources() {
         .map(|path| without_whitespace(&read_file(path)))
         .collect();
     let mut count = 0;
-    // The README abridges its program, so it's tested separately.
+    // The README's program has a test of its own.
     for page in pages().into_iter().filter(|page| page.file != "README.md") {
         let blocks = page.blocks();
         for block in blocks.iter().filter(|block| block.info == "rust") {

@@ -2,7 +2,6 @@
 //! [`super`].
 
 use std::fs;
-use std::path::Path;
 
 use phalanx_test_support::{isolated_command, read_between, read_file};
 use tempfile::TempDir;
@@ -14,53 +13,39 @@ use crate::support::{ChildProcess, TIMEOUT, cargo, free_ports, wait_until};
 
 const README: &str = "README.md";
 
-/// Starts a broker with the README's environment variables but a free port. `contact` is broker 0's
-/// port.
-fn start_broker(id: u16, contact: u16, dir: &Path) -> ChildProcess {
-    let readme = read_file(README);
-    let exports = readme.lines().filter_map(|it| it.strip_prefix("export "));
-    let mut broker = isolated_command(env!("CARGO_BIN_EXE_phalanx"));
-    broker
-        .current_dir(dir)
-        .envs(exports.map(|export| export.split_once('=').unwrap()))
-        .args(["broker", "--management-port", "0", "--id", &id.to_string()])
-        .args(["--bind", &format!(":{}", contact + id)])
-        .args(["--join", &format!("127.0.0.1:{contact}")]);
-    ChildProcess::spawn(&format!("broker{id}"), &mut broker, dir)
-}
-
 #[test]
-fn readme_program_follows_the_brokers() {
+fn readme_program_follows_its_peer() {
     let code = read_between("examples/follow.rs", "\n\n", "\n}\n") + "\n}\n";
     assert!(
         read_between(README, "```rust\n", "```") == code,
         "the program in {README} differs from examples/follow.rs; make the same change in both"
     );
+    let readme = MarkdownPage::open(README);
+    let blocks = readme.blocks();
+    let below: Vec<_> = blocks.iter().skip_while(|it| it.info != "rust").collect();
+    let [_, commands, output, ..] = below[..] else {
+        panic!("{README} should show the program's commands and output below it");
+    };
+    let (commands, shown) = (&commands.lines, &output.lines);
+    assert_eq!(shown.len(), 3, "{README} should show all three changes");
 
     // Build first, since Cargo may have to wait for another build and that shouldn't count towards
     // a timeout.
-    let mut follow = isolated_command(cargo::example("follow"));
+    let follow = cargo::example("follow");
     let dir = TempDir::new().unwrap();
     let mut certs = isolated_command(env!("CARGO_BIN_EXE_phalanx"));
     certs.current_dir(&dir).args(["certs", "dev", "certs"]);
     assert!(certs.output().unwrap().status.success());
-    let contact = *free_ports(2).start();
-    let brokers = [0, 1].map(|id| start_broker(id, contact, dir.path()));
-    follow.current_dir(&dir).args(["app", "127.0.0.1:0"]);
-    follow.arg(format!("127.0.0.1:{contact}"));
-    let program = ChildProcess::spawn("follow", &mut follow, dir.path());
-
-    let readme = MarkdownPage::open(README);
-    let shown = readme
-        .blocks()
-        .into_iter()
-        .skip_while(|block| block.info != "rust")
-        .find(|block| block.info == "text")
-        .expect("README.md should show the program's output in a `text` block below it")
-        .lines;
-    assert_eq!(shown.len(), 5, "README.md should show all five changes");
-    let wait_for_lines = |count: usize| {
-        // The members may become live in any order.
+    let contact = format!(":{}", free_ports(1).start());
+    let start = |name: &str, line: &str| {
+        let args = line.strip_prefix("cargo run -- ").unwrap();
+        let args = args.replace(":26500", &contact);
+        let mut command = isolated_command(&follow);
+        command.current_dir(&dir).args(args.split(' '));
+        ChildProcess::spawn(name, &mut command, dir.path())
+    };
+    let wait_for_lines = |program: &ChildProcess, count: usize| {
+        // A joiner may list the members in any order.
         let mut expected = shown[..count].to_vec();
         expected.sort_unstable();
         wait_until("the program prints what README.md shows", TIMEOUT, || {
@@ -70,11 +55,14 @@ fn readme_program_follows_the_brokers() {
             (lines == expected).then_some(()).ok_or(output)
         });
     };
-    wait_for_lines(3);
-    brokers[1].signal("TERM");
-    wait_for_lines(4);
-    brokers[0].signal("TERM");
-    wait_for_lines(shown.len());
+
+    let first = start("first", commands[0]);
+    wait_for_lines(&first, 1);
+    let second = start("second", commands[1]);
+    wait_for_lines(&first, 2);
+    wait_for_lines(&second, 2);
+    second.signal("INT");
+    wait_for_lines(&first, 3);
 }
 
 #[ignore = "slow; run by `.ci/run book`"]
