@@ -1,9 +1,10 @@
 //! Schedules identity verification and caches the results.
 //!
-//! Verification is expensive, so only so many can run at a time and the rest are queued. Handshakes
-//! share [`VERIFICATIONS_MAX`] slots, and each source address may use at most one slot. Identities
-//! fetched from members have a separate pool of the same size. Verified identities are cached until
-//! their certificates expire, so each normally only needs to be fetched and verified once.
+//! Verification is expensive, and the driver works through its requests one at a time, in order. To
+//! keep a flood from delaying everyone else, this module holds identities back once
+//! [`VERIFICATIONS_MAX`] from handshakes are outstanding, and allows only one per source address.
+//! Identities fetched from members have a separate allowance of the same size. Verified identities
+//! are cached until their certificates expire, so each is normally fetched and verified only once.
 //!
 //! Anyone who has seen an identity can present endless variations of it by padding the chain. An
 //! identity from a handshake therefore only outlives its connections if its owner became a member.
@@ -21,7 +22,7 @@ use phalanx_common::{RefusalCode, Timestamp, WallClock};
 use phalanx_gossip::member::IdentityDigest;
 use phalanx_trust::VerifiedIdentitySignature;
 
-/// Maximum number of concurrent identity verifications.
+/// Maximum number of verifications that the driver has been asked for but hasn't finished.
 ///
 /// The limit applies separately to identities from handshakes and to those relayed by members.
 pub(crate) const VERIFICATIONS_MAX: usize = 16;
@@ -208,7 +209,7 @@ impl IdentityCache {
         self.start_queued(context);
     }
 
-    /// Returns whether enough fetched identities are queued to keep the verifiers busy for now.
+    /// Returns whether enough fetched identities are queued to keep the driver busy for now.
     pub(crate) fn has_backlog(&self) -> bool {
         self.fetched.len() > 4 * VERIFICATIONS_MAX
     }
@@ -218,7 +219,7 @@ impl IdentityCache {
         !self.fetched.is_empty() || in_flight.any(|it| it.waiter == VerifyWaiter::Records)
     }
 
-    /// Starts queued verifications, up to the concurrency limit.
+    /// Hands queued identities to the driver, up to [`VERIFICATIONS_MAX`] of each kind.
     pub(crate) fn start_queued(&mut self, context: &mut MembershipContext) {
         while let Some((id, signed)) = self.start_next() {
             context.emit(MembershipOutput::VerifyIdentity {
@@ -283,8 +284,8 @@ impl IdentityCache {
         })
     }
 
-    /// Dequeues a closed connection's identity. If verification has already started, it keeps its
-    /// slot until the worker finishes.
+    /// Dequeues a closed connection's identity. If the driver already has it, it counts towards
+    /// the limit until the result arrives.
     pub(crate) fn cancel(&mut self, link: LinkId) {
         self.from_handshakes
             .retain(|(waiting, _, _)| *waiting != link);

@@ -58,7 +58,7 @@ const LIMITS: &[(&str, &str, &str)] = &[
     ("nodes", SCENARIO, "{NODES_MAX}"),
     ("time", SCENARIO, "{RUN_YEARS_MAX} years for the run, and {DURATION_YEARS_MAX} for any other duration"),
     ("timeline, with every repetition and each node's turn", SCENARIO, "{FAULTS_MAX} faults and {TIMELINE_SIZE_MAX bytes}"),
-    ("nodes × (network faults + node sets, except single nodes)", SCENARIO, "{NODE_SELECTIONS_MAX}"),
+    ("node selections (see below)", SCENARIO, "{NODE_SELECTIONS_MAX}"),
     ("groups with a `config` × restarts with a `config`", SCENARIO, "{SETTINGS_VARIANTS_MAX}, with {SETTINGS_SIZE_MAX bytes} of settings and {PATTERNS_MAX} `commonName` rules"),
     ("an `inject` entry", SCENARIO, "{DATAGRAMS_MAX} datagrams per node"),
     ("CA name", SCENARIO, "{AUTHORITY_LEN_MAX bytes}"),

@@ -33,7 +33,8 @@ pub struct CertificateSpec {
     /// Additional trusted CAs.
     #[serde(deserialize_with = "super::lenient::or_empty")]
     pub trusts: Vec<String>,
-    /// Keep the members that depend on a removed CA. `false` acts like `--no-overlap`.
+    /// Keep the members that depend on a removed CA. `false` expels them, even if that is
+    /// every peer, which a daemon's `--no-overlap` would refuse.
     #[serde(deserialize_with = "super::lenient::boolean")]
     pub overlap: bool,
 }
