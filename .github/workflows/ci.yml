@@ -35,6 +35,10 @@ jobs:
         with:
           persist-credentials: false
       - run: rustup toolchain install ${{ matrix.rust }} --profile default && rustup default ${{ matrix.rust }}
+      - if: matrix.steps == ''
+        uses: actions/setup-node@v6
+        with:
+          node-version: 26
       # Packet captures and network namespaces need root.
       - run: sudo env "PATH=$PATH" "HOME=$HOME" .ci/run ${{ matrix.steps }}
 
