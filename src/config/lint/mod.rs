@@ -4,10 +4,10 @@
 //! to share their configuration, so the same slip would disable that protection on all of them, and
 //! the cluster would still form.
 
-mod hint;
 mod name;
 mod other_role;
 mod section;
+mod typo;
 mod unknown_names;
 
 use crate::consumer::Consumer;

@@ -1,6 +1,7 @@
 //! Reads an unknown name as written: where it stands, and which setting it spells.
 
 use super::section::Section;
+use super::typo;
 use crate::schema::{self, SettingKey, table};
 use crate::source::reader::UnknownName;
 use crate::spelling::normalize;
@@ -49,9 +50,9 @@ pub(super) struct Name<'a> {
     pub(super) list_len: usize,
 }
 
-/// A real setting whose name was written in the wrong section.
+/// A real setting whose name was misspelled or written in the wrong section.
 #[derive(Clone, Copy)]
-pub(super) struct Misplaced {
+pub(super) struct IntendedKey {
     pub(super) key: &'static SettingKey,
     /// Whether the name also has a word that Phalanx doesn't know, which could reverse its meaning,
     /// as in `skipHostnameVerification`.
@@ -97,11 +98,21 @@ impl<'a> Name<'a> {
         }
     }
 
+    /// Returns the setting that this name spells in the wrong section, or else with a typo.
+    pub(super) fn intended(&self) -> Option<IntendedKey> {
+        self.misplaced().or_else(|| {
+            Some(IntendedKey {
+                key: typo::closest_key(self)?,
+                is_qualified: false,
+            })
+        })
+    }
+
     /// Returns the setting that this name spells, letter for letter, in the wrong section.
-    pub(super) fn misplaced(&self) -> Option<Misplaced> {
+    pub(super) fn misplaced(&self) -> Option<IntendedKey> {
         let exact = self.key_by_path().or_else(|| self.key_by_name());
         let key = exact.or_else(|| self.qualified_protection())?;
-        Some(Misplaced {
+        Some(IntendedKey {
             key,
             is_qualified: exact.is_none(),
         })
@@ -226,6 +237,11 @@ impl<'a> Name<'a> {
     pub(super) fn is_unrelated_variable(&self) -> bool {
         !self.unknown.source.is_file()
             && (self.section == Section::Unrelated || self.letters.starts_with("server"))
+    }
+
+    /// Returns whether this is a `PHALANX_…` variable, which scripts and tests use for themselves.
+    pub(super) fn is_script_variable(&self) -> bool {
+        !self.unknown.source.is_file() && self.written.starts_with("PHALANX")
     }
 
     pub(super) fn is_management(&self) -> bool {

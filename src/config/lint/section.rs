@@ -35,6 +35,7 @@ const PREFIXES: &[(&str, Section)] = &[
     ("camundasecurityinitialization", Section::Foreign),
     ("camundasecuritymultitenancy", Section::Foreign),
     ("camundasecuritysaas", Section::Foreign),
+    ("camundasecuritysession", Section::Foreign),
     ("management", Section::Open),
     ("managementsecurityenabled", Section::Lookalike),
     ("managementserver", Section::Guarded),
@@ -83,6 +84,7 @@ const UNGUARDED: &[&str] = &[
     "gossip",
     "heartbeatinterval",
     "internalapi",
+    "jetty",
     "longpolling",
     "maxappend",
     "membership",
@@ -90,6 +92,7 @@ const UNGUARDED: &[&str] = &[
     "metadata",
     "monitoringapi",
     "nodeidprovider",
+    "nodeversion",
     "partition",
     "raft",
     "receiveonlegacysubject",
@@ -97,6 +100,7 @@ const UNGUARDED: &[&str] = &[
     "replicationfactor",
     "sendonlegacysubject",
     "servlet",
+    "tomcat",
 ];
 
 impl Section {

@@ -1,13 +1,13 @@
 //! Decides what to do about names that aren't in the schema.
 //!
 //! An unknown name is normally just a warning, since configurations written for Zeebe contain many
-//! settings that Phalanx has no use for. [`objection`] has the rule for when it stops the node. It
-//! goes by where a name stands, and never by what its words might mean or which name they resemble.
+//! settings that Phalanx has no use for. [`objection`] has the rule for when it stops the node. A
+//! name that spells a real setting, give or take a typo, is judged as that setting. Any other name
+//! is judged by where it stands, and never by what its words might mean.
 
 use std::collections::BTreeMap;
 
-use super::hint;
-use super::name::{Misplaced, Name};
+use super::name::{IntendedKey, Name};
 use super::section::Section;
 use crate::assemble::admin_tls_trigger;
 use crate::consumer::Consumer;
@@ -38,7 +38,11 @@ enum Objection {
 }
 
 /// Returns an objection if `name` could be a protection that the node lacks.
-fn objection(name: &Name<'_>, settings: &ResolvedSettings) -> Option<Objection> {
+fn objection(
+    name: &Name<'_>,
+    intended: Option<IntendedKey>,
+    settings: &ResolvedSettings,
+) -> Option<Objection> {
     if name.section == Section::Lookalike || name.written == COMPOSE_TOKEN {
         return None;
     }
@@ -48,9 +52,8 @@ fn objection(name: &Name<'_>, settings: &ResolvedSettings) -> Option<Objection> 
     let switch = settings.setting(&table::TLS_ENABLED);
     let lacks_tls = !settings.get(&table::TLS_ENABLED);
 
-    // A protection's name in the wrong section must agree with the real setting.
-    let misplaced = name.misplaced();
-    if let Some(found @ Misplaced { key, .. }) = misplaced {
+    // A misplaced or misspelled protection must agree with the real setting.
+    if let Some(found @ IntendedKey { key, .. }) = intended {
         let has_token = key.is(&table::CONTACT_POINTS) && name.value.contains('@');
         let is_unmet = !is_satisfied(found, name, settings);
         if key.guards_access() || has_token {
@@ -65,9 +68,9 @@ fn objection(name: &Name<'_>, settings: &ResolvedSettings) -> Option<Objection> 
     // mentions TLS, we know which.
     let is_tls_switch = name.may_concern_tls() && name.switch().is_some();
     let could_protect = match name.section {
-        Section::Security => !misplaced.is_some_and(|it| is_satisfied(it, name, settings)),
+        Section::Security => !intended.is_some_and(|it| is_satisfied(it, name, settings)),
         Section::Guarded => {
-            misplaced.is_none()
+            intended.is_none()
                 && !is_tls_switch
                 && !name.has_plain_value()
                 && !repeats_setting(name, settings)
@@ -101,15 +104,13 @@ pub(super) fn check(
             _ if written.contains('@') => format!("unknown key {}", mask_tokens(written)),
             _ => format!("unknown key {written}"),
         };
-        if let Some(objection) = objection(&name, settings) {
+        if let Some(objection) = objection(&name, name.intended(), settings) {
             diagnostics.error(None, source, text, remedy(&objection, &name, settings));
             continue;
         }
-        // Scripts and tests have `PHALANX_…` variables of their own.
-        let is_private = !source.is_file() && written.starts_with("PHALANX");
         let remedy = match suggestion(&name) {
             Some(suggestion) => suggestion,
-            None if is_private => continue,
+            None if name.is_script_variable() => continue,
             None => "Phalanx ignores it".to_owned(),
         };
         if consumer == Consumer::Scenario {
@@ -133,9 +134,11 @@ fn check_metadata_keys(
     diagnostics: &mut Diagnostics,
 ) {
     for name in related_names(keys.iter(), role, diagnostics) {
+        // Applications choose these keys freely, so `open` is no typo for `token`.
+        let misplaced = name.misplaced();
         // Publishing a token does harm even if the node has one already.
-        let is_token = name.misplaced().is_some_and(|it| it.key.is_token());
-        let objection = match objection(&name, settings) {
+        let is_token = misplaced.is_some_and(|it| it.key.is_token());
+        let objection = match objection(&name, misplaced, settings) {
             Some(objection) => objection,
             None if is_token => Objection::Protection,
             None => continue,
@@ -226,8 +229,7 @@ fn suggestion(name: &Name<'_>) -> Option<String> {
 }
 
 fn intended_key(name: &Name<'_>) -> Option<&'static SettingKey> {
-    let misplaced = name.misplaced().map(|it| it.key);
-    misplaced.or_else(|| hint::closest_key(name))
+    name.intended().map(|it| it.key)
 }
 
 fn did_you_mean(key: &SettingKey, name: &Name<'_>) -> String {
@@ -242,7 +244,7 @@ fn repeats_setting(name: &Name<'_>, settings: &ResolvedSettings) -> bool {
 
 /// Returns whether the node already has any protection that `name` would give it in its right
 /// place.
-fn is_satisfied(found: Misplaced, name: &Name<'_>, settings: &ResolvedSettings) -> bool {
+fn is_satisfied(found: IntendedKey, name: &Name<'_>, settings: &ResolvedSettings) -> bool {
     if found.is_qualified && name.switch().is_some() {
         return false;
     }

@@ -1,6 +1,7 @@
-//! Suggests the setting that a misspelled name was meant to be. This only ever words a message.
+//! Finds the setting that a misspelled name was meant to be.
 
 use super::name::{Name, is_switch};
+use super::section::Section;
 use crate::schema::{self, SettingKey};
 use crate::spelling::normalize;
 
@@ -16,12 +17,16 @@ pub(super) fn closest_key(name: &Name<'_>) -> Option<&'static SettingKey> {
         let own_part = name.own_part().replace("path", "file");
         let keys = name
             .keys()
-            .filter(|key| key.guards_access() && !is_switch(key));
+            .filter(|key| key.guards_access() && !is_switch(key))
+            // A script's `PHALANX_UI_ENABLED` is no attempt at `udpEnabled`.
+            .filter(|key| key.is_token() || !name.is_script_variable());
         let by_name = keys.map(|key| {
             let own_name = normalize(key.spec.name).replace("path", "file");
             (typos(&own_part, &own_name), key)
         });
-        name.section.is_ours().then(|| closest(by_name))?
+        // A key that lost its indentation lands outside our sections.
+        let is_stray = name.section == Section::Unrelated && name.unknown.source.is_file();
+        (name.section.is_ours() || is_stray).then(|| closest(by_name))?
     })
 }
 
