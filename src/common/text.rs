@@ -49,18 +49,22 @@ pub fn decode_text(bytes: &[u8]) -> Result<Zeroizing<String>, EncodingError> {
     Ok(text)
 }
 
-/// Returns whether a UTF-16 file ends in 8-bit text, or contains a long stretch of it.
+/// Returns whether a UTF-16 file ends in a line or setting of 8-bit text, or contains a long stretch
+/// of such text.
 ///
-/// Two bytes of such text are also a valid character, usually a Chinese one, so a file that really
-/// ends in one needs a final line break.
+/// Any two of its bytes are also a valid character, usually a Chinese one, so only a line break or
+/// a key's `: ` tells a short addition from a comment.
 fn contains_utf8(utf16: &[u8]) -> bool {
     /// Shorter than a key hash, a line of PEM or a setting, but too long to occur in prose.
     const STRETCH_LEN: usize = 32;
     let is_text = |byte: &u8| *byte >= b' ' || byte.is_ascii_whitespace();
     let mut stretches = utf16.split(|byte| !(is_text(byte) && byte.is_ascii()));
     let (units, odd_byte) = utf16[2..].as_chunks::<2>();
+    let last_other = units.iter().rposition(|unit| !unit.iter().all(is_text));
+    let tail = units[last_other.map_or(0, |index| index + 1)..].as_flattened();
     !odd_byte.is_empty()
-        || units.last().is_some_and(|unit| unit.iter().all(is_text))
+        || tail.contains(&b'\n')
+        || tail.windows(2).any(|pair| pair == b": ")
         || stretches.any(|stretch| stretch.len() >= STRETCH_LEN)
 }
 
@@ -134,7 +138,13 @@ mod tests {
             "# Zoë",
             "# пароль",
             "# 改为是\n",
+            "# 改为是",
+            "# これはコメントです",
             "# これはコメントです。",
+            "# 설정",
+            "# 5 €",
+            "# to do…",
+            "# 🚀",
             "PEM\n\0",
         ] {
             assert_eq!(*decode_text(text.as_bytes()).unwrap(), text);
