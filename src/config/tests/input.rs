@@ -553,3 +553,12 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn plaintext_warning_does_not_repeat_a_token() {
+    const TOKEN: &str = "8d6bff1b2c0e4a7f93";
+    let host = ("ZEEBE_BROKER_NETWORK_HOST".to_owned(), TOKEN.to_owned());
+    let loaded = load(Role::Broker, None, std::iter::once(host)).unwrap();
+    let warning = loaded.node.plaintext_warning().unwrap();
+    assert!(!warning.contains(TOKEN), "{warning}");
+}
