@@ -12,7 +12,7 @@ impl Node {
     /// have dropped that member too. A member that has only just joined counts only if it answers,
     /// and an even split goes to the side with the lowest id. With the default timings and healthy
     /// links, the smaller side of a partition knows within 15 seconds. A node with three or more
-    /// [voters](crate::NodeBuilder::voters) counts only them.
+    /// [voters](crate::NodeBuilder::voters) counts only them, unless most are known not to be running.
     ///
     /// This needs no settings, so it suits fleets whose members come and go. It is only a local
     /// observation, though. If two sides must never act at once, use [`Node::quorum`].

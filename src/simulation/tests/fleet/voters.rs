@@ -3,8 +3,8 @@
 use super::check;
 use super::episodes::{NOTICE_TIME, RECOVERY_TIME};
 use super::workers::{Fleet, Setup, Verdict};
-use crate::FaultEffect;
 use crate::tests::secs;
+use crate::{FaultEffect, FaultRule, NodeId};
 use phalanx_protocol::Reachability::CutOff;
 
 impl Fleet {
@@ -36,7 +36,7 @@ impl Fleet {
         self.expect_for(secs(90), &self.workers.clone(), true)
     }
 
-    fn take_voters(&mut self) -> Vec<crate::NodeId> {
+    fn take_voters(&mut self) -> Vec<NodeId> {
         let count = self.setup.voters;
         let voters = self.workers.extract_if(.., |node| node.index() < count);
         voters.collect()
@@ -69,5 +69,48 @@ fn two_voters_count_like_other_workers() {
         fleet.cut(FaultEffect::Cut);
         fleet.expect_for(NOTICE_TIME, &fleet.workers.clone(), true)?;
         fleet.expect_within(secs(0), &fleet.away.clone(), CutOff)
+    });
+}
+
+/// Workers without the list become settled on the larger side, which mustn't excuse any voter.
+#[test]
+fn voter_stays_cut_off_among_workers_without_voters() {
+    check(with_voters(3, 3), |fleet| {
+        fleet.setup.voters = 0;
+        fleet.away = fleet.workers.drain(..1).collect();
+        let others = fleet.start_workers(5);
+        fleet.run_for(secs(45))?;
+        let side = [&fleet.away[..], &others].concat();
+        let partition = FaultRule::partition(&[&side, &fleet.workers]);
+        fleet.network.add_rule(partition);
+        fleet.expect_within(NOTICE_TIME, &fleet.away.clone(), CutOff)?;
+        fleet.expect_minority_stopped(secs(90))
+    });
+}
+
+#[test]
+fn everyone_counts_once_the_voters_have_exited() {
+    check(with_voters(8, 3), |fleet| {
+        for node in fleet.take_voters() {
+            fleet.network.crash(node);
+        }
+        fleet.settle()?;
+        fleet.away = fleet.draw(1);
+        fleet.cut(FaultEffect::Cut);
+        fleet.expect_within(NOTICE_TIME, &fleet.away.clone(), CutOff)?;
+        fleet.expect_for(secs(60), &fleet.workers.clone(), true)
+    });
+}
+
+#[test]
+fn restarted_voters_count_immediately() {
+    check(with_voters(3, 3), |fleet| {
+        fleet.away = fleet.workers.drain(..1).collect();
+        for node in fleet.workers.clone() {
+            fleet.network.restart(node);
+            fleet.run_for(secs(3))?;
+        }
+        fleet.cut(FaultEffect::Cut);
+        fleet.expect_within(NOTICE_TIME, &fleet.away.clone(), CutOff)
     });
 }
