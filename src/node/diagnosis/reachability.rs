@@ -58,8 +58,8 @@ pub(super) fn not_connected(facts: &Facts) -> Option<Problem> {
         AdmissionWait::Listed(awaited) => Some(Problem::new(
             ProblemCode::NotConnected,
             format!(
-                "this node is waiting for {}, since too few of the addresses that its contact \
-                 points list belong to live members",
+                "this node is waiting for {}, since its contact points must all resolve and mostly \
+                 list live members",
                 abbreviate(awaited, ", ")
             ),
             "start those members or repair the network to them. If they are gone for good, remove \

@@ -86,7 +86,7 @@ impl Listing {
     }
 
     /// Returns what is listed but isn't a live member, unless most of the addresses are. A contact
-    /// point that has yet to resolve stands for one address.
+    /// point that has yet to resolve could list any number of members, so it is always awaited.
     pub(super) fn awaited(&self, context: &MembershipContext) -> Vec<ContactPoint> {
         if self.0.is_empty() {
             return Vec::new();
@@ -98,9 +98,8 @@ impl Listing {
             listed.into_iter().partition(|addr| live.contains(addr));
         let unresolved = self.0.iter().filter(|(_, it)| it.latest.is_empty());
         let mut awaited: Vec<_> = unresolved.map(|(point, _)| point.clone()).collect();
-        awaited.extend(absent.into_iter().copied().map(ContactPoint::from));
-        if awaited.len() < present.len() {
-            awaited.clear();
+        if absent.len() >= present.len() {
+            awaited.extend(absent.into_iter().copied().map(ContactPoint::from));
         }
         awaited
     }

@@ -216,3 +216,20 @@ fn new_process_names_the_addresses_it_awaits() {
     let awaited = [1, 2].map(|number| ContactPoint::from(address(number)));
     assert_eq!(wait, Some(AdmissionWait::Listed(awaited.to_vec())));
 }
+
+#[test]
+fn unresolved_name_keeps_restarted_minority_stopped() {
+    check(Setup::of(5).complete(), |fleet| {
+        fleet.cut_first(2)?;
+        fleet.network.world.dns = None;
+        let name = "workers:26502".parse().unwrap();
+        let contacts = [address(0).into(), address(1).into(), name];
+        for node in fleet.away.clone() {
+            fleet.network.restart(node);
+            fleet
+                .network
+                .command(node, |core, now| core.join(now, &contacts));
+        }
+        fleet.expect_minority_stopped(secs(60))
+    });
+}
