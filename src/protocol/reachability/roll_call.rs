@@ -1,9 +1,9 @@
 //! Lets a node that is alone, or nearly so, find out quickly.
 //!
 //! Such a node would take minutes to suspect a large cluster. A failed probe therefore starts a
-//! *roll call*, during which a member also counts as silent unless this node has heard from it since
-//! that probe began. Hearing from a handful of members ends the call. An overloaded node keeps
-//! hearing from members, however late, so its call is usually over before it has pinged anyone.
+//! *roll call*, during which a member also counts as silent unless it has acked since that probe
+//! began. A handful of answers end the call. A slow node takes any message as an answer, so its call
+//! is usually over before it has pinged anyone.
 
 use rand::seq::IteratorRandom;
 
@@ -21,7 +21,7 @@ const ANSWERS_MAX: usize = 8;
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct RollCall {
-    /// Only what has been heard since this time counts as an answer.
+    /// Only answers since this time count.
     pub(super) since: Timestamp,
     /// This is fixed at the start. An isolated node's view keeps shrinking, so the answers from a
     /// brief heal would otherwise become enough later on.
@@ -81,7 +81,7 @@ impl RollCall {
 
     fn answers(self, context: &MembershipContext) -> impl Iterator<Item = &MemberId> {
         let members = context.swim.members().map(Member::id);
-        members.filter(move |id| context.swim.last_heard(id) >= self.since)
+        members.filter(move |id| context.swim.last_answered(id) >= self.since)
     }
 }
 

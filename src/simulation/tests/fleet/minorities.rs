@@ -22,13 +22,20 @@ impl Fleet {
         self.hold_and_heal(cut, secs(40))
     }
 
-    /// Lets a few workers receive but not send.
+    /// Lets a few workers receive but not send, except perhaps to each other.
     pub(super) fn mute(&mut self) -> Verdict {
         let count = self.pick(1, 3).min((self.workers.len() - 1) / 2);
         self.away = self.draw(count);
         self.note(format!("mute {count}"));
+        let mute = self.away.iter().copied().collect();
+        let links = if self.one_in(2) {
+            LinkSet::OutOf(mute)
+        } else {
+            let to = self.workers.iter().copied().collect();
+            LinkSet::OneWay { from: mute, to }
+        };
         let cut = self.network.add_rule(FaultRule {
-            links: LinkSet::OutOf(self.away.iter().copied().collect()),
+            links,
             ..FaultRule::everywhere(None, FaultEffect::Cut)
         });
         self.hold_and_heal(cut, secs(30))

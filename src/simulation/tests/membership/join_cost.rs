@@ -81,7 +81,7 @@ fn join_settled(size: u32, loss_percent: u32, seed: u64) -> (Duration, usize) {
 
 #[test]
 #[ignore = "slow without --release"]
-fn join_makes_no_other_member_dial() {
+fn join_makes_few_other_members_dial() {
     for size in quick_or_full(vec![150], vec![150, 400]) {
         for seed in seeds(1..=3) {
             let (time, dialers) = join_settled(size, 0, seed);
