@@ -15,3 +15,5 @@ expect:
   always:
     - {reachability: {who: n10..n12, as: cut_off}, from: loss.start + 15s, until: loss.start + 130s}
     - {reachability: {who: n10..n12, as: connected}, from: loss.start + 180s}
+  finally:
+    - {after: 30s, views: truth}

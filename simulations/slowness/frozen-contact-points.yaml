@@ -15,3 +15,5 @@ timeline:
 expect:
   eventually:
     - {within: 4s, of: join.start, reachability: {who: "group:joiners", as: connected}}
+  finally:
+    - {after: 10s, views: truth}

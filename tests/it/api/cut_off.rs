@@ -1,4 +1,4 @@
-//! Tests when a node without voters reports that it is cut off, to its application and as a problem.
+//! Tests when a node reports that it is cut off, to its application and as a problem.
 
 use std::time::Duration;
 
@@ -19,8 +19,8 @@ fn is_cut_off(node: &Node) -> bool {
     problems.iter().any(|it| it.code == ProblemCode::CutOff)
 }
 
-/// Starts [`BROKERS`] brokers followed by gateways, none of them voters.
-async fn cluster(network: &Testbed, size: usize) -> Vec<Node> {
+/// Starts [`BROKERS`] brokers followed by gateways.
+async fn cluster(network: &Testbed, size: usize, voters: &[&str]) -> Vec<Node> {
     let mut nodes = Vec::new();
     for id in 0..size {
         let role = if id < BROKERS {
@@ -28,7 +28,8 @@ async fn cluster(network: &Testbed, size: usize) -> Vec<Node> {
         } else {
             Role::Gateway
         };
-        nodes.push(network.node(id).role(role).start().await.unwrap());
+        let builder = network.node(id).role(role).voters(voters);
+        nodes.push(builder.start().await.unwrap());
     }
     sleep(Duration::from_secs(10)).await;
     assert!(nodes.iter().all(|node| node.live().len() == size));
@@ -47,7 +48,7 @@ async fn poll_for(seconds: u64, mut check: impl FnMut()) {
 fn isolated_node_reports_cut_off_until_heal() {
     for isolated in quick_or_full(vec![19], vec![0, 19]) {
         for_each_seed(seeds(1..=5), async |network| {
-            let mut others = cluster(&network, 20).await;
+            let mut others = cluster(&network, 20, &[]).await;
             let node = others.remove(isolated);
             let rest = Vec::from_iter(others.iter().map(Node::id));
             let outage = network.partition(&[&[node.id()], &rest]);
@@ -72,9 +73,9 @@ fn isolated_node_reports_cut_off_until_heal() {
 
 /// The brokers mostly probe the lost gateways, so they may not hear from each other for seconds.
 #[test]
-fn losing_every_gateway_cuts_off_no_broker() {
+fn losing_every_gateway_cuts_off_no_voter() {
     for_each_seed(seeds(1..=5), async |network| {
-        let nodes = cluster(&network, 20).await;
+        let nodes = cluster(&network, 20, &["0", "1", "2"]).await;
         let brokers = &nodes[..BROKERS];
         network.partition(&[&[0, 1, 2], &Vec::from_iter(BROKERS..20)]);
         let began = Instant::now();
@@ -96,7 +97,7 @@ fn losing_every_gateway_cuts_off_no_broker() {
 #[test]
 fn broker_without_gateways_notices_later_isolation() {
     for_each_seed(seeds(1..=5), async |network| {
-        let nodes = cluster(&network, 7).await;
+        let nodes = cluster(&network, 7, &["0", "1", "2"]).await;
         network.partition(&[&[0, 1, 2], &[3, 4, 5, 6]]);
         sleep(Duration::from_secs(25)).await;
         network.partition(&[&[0], &[1, 2], &[3, 4, 5, 6]]);

@@ -150,7 +150,7 @@ fn logs_escape_control_characters_in_settings() {
         let fixture = BrokerFixture::new(1);
         let mut variables = fixture.variables(0, &BrokerSecurity::Plain, &[]);
         let unknown = format!("ZEEBE_BROKER_CLUSTER_{PAYLOAD}");
-        variables.push((&unknown, "1".to_owned()));
+        variables.push((&unknown, "12".to_owned()));
         variables.push(("ZEEBE_BROKER_CLUSTER_CLUSTERNAME", PAYLOAD.to_owned()));
         let broker = fixture.start_with_args(0, &variables, &["--log-format", format]);
         let log = broker.process.wait_for_stderr("broker started");

@@ -214,7 +214,7 @@ fn simulate_names_scenario_key_for_ignored_variables() {
         ),
         (
             "ZEEBE_BROKER_CLUSTER_INITIALCONTACTPOINTS",
-            "use `nodes.contacts`\n",
+            "use `nodes.contacts` or `nodes.dns`\n",
         ),
     ] {
         let mut command = phalanx(&[(variable, "1".to_owned())]);
