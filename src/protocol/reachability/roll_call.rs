@@ -43,13 +43,10 @@ impl RollCall {
         self.answers(context).count() >= needed
     }
 
-    /// Pings a few of the silent members over UDP.
-    pub(super) fn ping<'a>(
-        context: &mut MembershipContext,
-        silent: impl Iterator<Item = &'a MemberId>,
-    ) -> Vec<MemberId> {
+    /// Pings a few of `targets` over UDP, and returns those.
+    pub(super) fn ping(context: &mut MembershipContext, targets: Vec<MemberId>) -> Vec<MemberId> {
         let count = answers_needed(context);
-        let sample = silent.cloned().sample(&mut context.rng, count);
+        let sample = targets.into_iter().sample(&mut context.rng, count);
         for id in &sample {
             context.swim.ping_member(context.now, id);
         }

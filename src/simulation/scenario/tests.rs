@@ -160,7 +160,7 @@ fn default_expectation_points_out_lost_contact_point() {
 #[test]
 fn missing_mapping_error_names_its_own_keys() {
     for (text, name, keys) in [
-        ("nodes: 3", "nodes", "count, groups"),
+        ("nodes: 3", "nodes", "count, dns, groups"),
         ("nodes: {start: 5s}", "start", "at, every"),
         ("nodes: {groups: [{start: 5s}]}", "start", "at, every"),
         ("nodes: {groups: [a]}", "entry", "{name: …, count: …}"),
