@@ -61,6 +61,10 @@ impl ReplicationFailures {
         self.clear(peer, Exchange::Metadata);
     }
 
+    pub(crate) fn retain(&mut self, keep: impl Fn(&MemberId) -> bool) {
+        self.streaks.retain(|(peer, _), _| keep(peer));
+    }
+
     /// Drops expired streaks. This needs no timer of its own, as the node wakes up for every probe.
     pub(crate) fn expire(&mut self, now: Timestamp) {
         self.streaks
