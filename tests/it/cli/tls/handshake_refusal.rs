@@ -84,8 +84,8 @@ fn joiner_refused_by_alert_exits_with_remedy_and_correlation_id() {
                 "the final error should contain {words:?}: {log}"
             );
         }
-        let (_, id) = last.split_once("this one is ").expect(last);
-        wait_for_log_line(&contact, &[&id[..8], exact_reason]);
+        let (_, id) = last.split_once("the line has the id ").expect(last);
+        wait_for_log_line(&contact, &["refused", &id[..8], exact_reason]);
     }
 }
 
