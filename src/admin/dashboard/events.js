@@ -4,7 +4,7 @@ const EVENTS_KEPT = 1_024;
 const REFUSALS_KEPT = 256;
 const LEVEL = {
   MemberDied: "act", Stopped: "act", CertificateExpired: "act", QuorumLost: "act", ReachabilityLost: "act",
-  Paused: "watch", ReloadFailed: "watch",
+  Paused: "watch", ReloadFailed: "watch", MembersUnlisted: "watch", TlsModeMismatch: "watch",
   MemberSuspected: "watch", UdpUnreachable: "watch", AddressTaken: "watch", ClustersMerged: "watch", Refused: "watch", JoinRefused: "watch", Alone: "watch", Restarted: "watch",
   MemberJoined: "good", MemberRefuted: "good", UdpReachable: "good", Ready: "good", QuorumGained: "good", ReachabilityGained: "good",
 };
@@ -72,7 +72,7 @@ function describeRange(events) {
 }
 
 // The end of a group's line, which may have changed by the time it is pasted into the filter.
-const REPEATS = /\band \d+ more until [\d: -]*/;
+const REPEATS = /\band \d+ more\b.*/i;
 
 function timelineEntry(group) {
   const [{ id, at, kind, text, correlation }] = group;

@@ -51,6 +51,34 @@ fn browser_dashboard_searches_events_by_id_and_words() {
     assert_eq!(search(&page, "member 1 dead"), [""; 0]);
 }
 
+/// The real event takes minutes to provoke, so this adds one to the node's responses.
+#[ignore = "slow; run by `.ci/run book`"]
+#[test]
+fn browser_dashboard_finds_unlisted_members() {
+    let Some(page) = BrowserPage::open() else {
+        return;
+    };
+    let fixture = BrokerFixture::new(1);
+    let _brokers = fixture.start_cluster(&[BrokerSecurity::Plain]);
+    visit(&page, &fixture);
+    page.run(
+        "const realFetch = fetch;
+        fetch = async (url, ...rest) => {
+            const response = await realFetch(url, ...rest);
+            if (!String(url).includes('events/recent')) return response;
+            fetch = realFetch;
+            const recent = await response.json();
+            recent.events.push({ id: `${parseInt(recent.last)}-999`, at: new Date().toISOString(),
+                kind: 'MembersUnlisted', text: 'stopped expecting them', members: ['7', '12'] });
+            return new Response(JSON.stringify(recent), response);
+        }",
+    );
+    page.wait_for("#timeline li.watch", "stopped expecting");
+    for (filter, count) in [("7", 1), ("member 12", 1), ("2", 0)] {
+        assert_eq!(search(&page, filter).len(), count, "{filter}");
+    }
+}
+
 #[ignore = "slow; run by `.ci/run book`"]
 #[test]
 fn browser_dashboard_finds_every_pasted_event() {
@@ -77,7 +105,7 @@ fn browser_dashboard_finds_every_pasted_event() {
     let lines = page.run(
         "return [...timeline.children].map((line) => {
             const text = line.querySelector('span').innerText;
-            return [line.dataset.key, [line.innerText, text, text.slice(2, -2)]];
+            return [line.dataset.key, [line.innerText, text, text.slice(2, -2), text.replace(/til [\\d: -]+$/, '')]];
         })",
     );
     let lines: Vec<(String, Vec<String>)> = serde_json::from_value(lines).unwrap();
