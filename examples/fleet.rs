@@ -135,6 +135,8 @@ async fn write(
 ) -> Result<(), StatusCode> {
     let mut cache = worker.lock_cache();
     let tenure = worker.tenure(key)?;
+    // Even a write that fails may have changed the store.
+    cache.remove(&key);
     fs::write(format!("store/{key}"), &value).or(Err(StatusCode::INTERNAL_SERVER_ERROR))?;
     // If the key moved during the write, its new owner may have cached the old value.
     if worker.tenure(key)? != tenure {

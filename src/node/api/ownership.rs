@@ -14,9 +14,9 @@ impl Node {
     /// member, and all tenures increase with the [ownership epoch](Node::ownership_epoch).
     ///
     /// Members that call this method tell a joining or returning member that they have been serving
-    /// without it. A member that serves across a partition and then dies tells nobody, so **cached
-    /// values also need a lifetime**. A tenure isn't a fencing token either, since each node counts
-    /// for itself and two members can briefly own the same key.
+    /// without it. A member that serves and then stops while it can't reach this node, however
+    /// briefly, may go unnoticed, so **cached values also need a lifetime**. A tenure isn't a fencing
+    /// token either, since each node counts for itself and two members can briefly own the same key.
     ///
     /// After a cut-off, the result stays `None` for up to a few seconds more, while the members that
     /// the node dropped in the meantime come back.

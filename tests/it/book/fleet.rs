@@ -1,6 +1,7 @@
 //! Runs the fleet guide's example as real processes, and scales and freezes it.
 
 use std::fmt::Display;
+use std::fs;
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::thread;
@@ -172,6 +173,22 @@ fn frozen_worker_serves_no_stale_value() {
         let is_serving = values.len() == keys.len();
         is_serving.then_some(()).ok_or_else(|| describe(frozen))
     });
+}
+
+#[test]
+#[ignore = "slow; run by `.ci/run examples`"]
+fn failed_write_leaves_no_stale_value() {
+    let mut fleet = Fleet::new();
+    fleet.grow_to(1);
+    write_all(&fleet.workers, "old");
+    // The store reports a failure but applies the write, as a database can after a timeout.
+    let (worker, path) = (&fleet.workers[0], fleet.directory.path().join("store/0"));
+    fs::remove_file(&path).unwrap();
+    fs::create_dir(&path).unwrap();
+    assert_eq!(receive(send(worker, "PUT", 0, "new")), None);
+    fs::remove_dir(&path).unwrap();
+    fs::write(&path, "new").unwrap();
+    assert_eq!(receive(send(worker, "GET", 0, "")).unwrap(), "new");
 }
 
 #[test]
