@@ -14,7 +14,6 @@ use crate::context::MembershipContext;
 use crate::crypto::{ReplayWindows, SequenceCounter};
 use crate::identities::IdentityVerifier;
 use crate::interface::MembershipOutput;
-use crate::local_member::LocalNode;
 use phalanx_gossip::member::{ClusterName, Generation, MemberId};
 use phalanx_gossip::swim::{Channel, GossipBodyError};
 use phalanx_gossip::wire::codec::DecodeError;
@@ -148,11 +147,10 @@ impl DatagramCodec {
     pub(super) fn receive(
         &mut self,
         context: &mut MembershipContext,
-        local: &LocalNode,
         identities: &mut IdentityVerifier,
         payload: &[u8],
     ) -> Result<(), DatagramError> {
-        let result = self.open(context, local, identities, payload);
+        let result = self.open(context, identities, payload);
         match &result {
             Ok(()) => {
                 self.stats.received += 1;
@@ -166,21 +164,20 @@ impl DatagramCodec {
     fn open(
         &mut self,
         context: &mut MembershipContext,
-        local: &LocalNode,
         identities: &mut IdentityVerifier,
         payload: &[u8],
     ) -> Result<(), DatagramError> {
-        if !local.is_active() {
+        if !context.local.is_active() {
             return Err(DatagramError::NotRunning);
         }
         let datagram = datagram::parse(payload)?;
         let header = datagram.header;
-        self.authenticate(context, local, identities, &datagram)?;
+        self.authenticate(context, identities, &datagram)?;
         self.check_replay(context, &header)?;
         let body = GossipBody::decode(datagram.body)?;
         let sender = header.sender;
         let generation = header.generation;
-        identities.receive_body(context, local, sender, generation, Channel::Datagram, &body)?;
+        identities.receive_body(context, sender, generation, Channel::Datagram, &body)?;
         let received = &mut self.stats.received_by_kind;
         TrafficStats::add(received, MessageKind::of(datagram.body), payload.len());
         Ok(())
@@ -189,7 +186,6 @@ impl DatagramCodec {
     fn authenticate(
         &self,
         context: &MembershipContext,
-        local: &LocalNode,
         identities: &mut IdentityVerifier,
         datagram: &Datagram<'_>,
     ) -> Result<(), DatagramError> {
@@ -208,7 +204,7 @@ impl DatagramCodec {
         let Some(tag) = datagram.tag else {
             return Ok(());
         };
-        let secret = identities.pair_secret(local, header.sender);
+        let secret = identities.pair_secret(context, header.sender);
         let (expected, secret) = secret.ok_or(GossipBodyError::UnknownSender)?;
         let got = header.generation;
         if got != expected {
@@ -263,7 +259,6 @@ impl DatagramCodec {
     pub(super) fn send(
         &mut self,
         context: &mut MembershipContext,
-        local: &LocalNode,
         identities: &mut IdentityVerifier,
         to: &MemberId,
         body: Vec<u8>,
@@ -280,7 +275,7 @@ impl DatagramCodec {
             return None;
         }
         let kind = MessageKind::of(&body);
-        let payload = self.seal(context, local, identities, to, body)?;
+        let payload = self.seal(context, identities, to, body)?;
         self.stats.sent += 1;
         self.stats.sent_bytes += payload.len() as u64;
         TrafficStats::add(&mut self.stats.sent_by_kind, kind, payload.len());
@@ -294,7 +289,6 @@ impl DatagramCodec {
     pub(super) fn seal(
         &mut self,
         context: &MembershipContext,
-        local: &LocalNode,
         identities: &mut IdentityVerifier,
         to: &MemberId,
         body: Vec<u8>,
@@ -302,8 +296,9 @@ impl DatagramCodec {
         let tls = context.is_tls();
         let sender = context.options.local.id.as_str();
         // Each generation has its own sequence.
-        if self.generation != local.generation() {
-            (self.generation, self.sequence) = (local.generation(), SequenceCounter::default());
+        if self.generation != context.local.generation() {
+            (self.generation, self.sequence) =
+                (context.local.generation(), SequenceCounter::default());
         }
         let header = DatagramHeader {
             cluster: self.cluster,
@@ -319,7 +314,7 @@ impl DatagramCodec {
         datagram::encode_header(&header, &mut payload);
         payload.rotate_left(body_len);
         if tls {
-            let (_, secret) = identities.pair_secret(local, to.as_str())?;
+            let (_, secret) = identities.pair_secret(context, to.as_str())?;
             let tag = secret.tag(&payload);
             payload.extend_from_slice(&tag);
         }

@@ -36,8 +36,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::context::MembershipContext;
 use crate::interface::LinkId;
-use crate::links::LinkTable;
-use crate::requests::{RequestOwner, Requests};
+use crate::requests::RequestOwner;
 use crate::wire::frame::{Frame, Request};
 use phalanx_common::{RefusalCode, Timestamp};
 use phalanx_gossip::member::{Generation, MemberId, MemberState, Role};
@@ -185,12 +184,7 @@ impl QuorumTracker {
     }
 
     /// Pings the voters if a probe is due.
-    pub(crate) fn probe(
-        &mut self,
-        context: &mut MembershipContext,
-        requests: &mut Requests,
-        links: &mut LinkTable,
-    ) {
+    pub(crate) fn probe(&mut self, context: &mut MembershipContext) {
         let now = context.now;
         let needs_dead = self.quorum_at < self.probes.back().copied();
         if !self.poll_probe(now, &context.options.local.id) {
@@ -211,14 +205,7 @@ impl QuorumTracker {
                 context.swim.ping_member(now, &voter.id);
                 if !has_acked_ping {
                     let owner = RequestOwner::Quorum { sent_at: now };
-                    requests.start(
-                        context,
-                        links,
-                        &voter.id,
-                        owner,
-                        Request::Ping,
-                        now + ACK_AGE_MAX,
-                    );
+                    context.request(&voter.id, owner, Request::Ping, now + ACK_AGE_MAX);
                 }
             }
         }

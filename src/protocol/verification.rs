@@ -15,8 +15,7 @@ use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
 
-use crate::context::MembershipContext;
-use crate::interface::{ChainToVerify, LinkId, MembershipOutput, VerificationId};
+use crate::interface::{ChainToVerify, LinkId, MembershipOutput, Outbox, VerificationId};
 use crate::wire::hello::{IdentityClaims, IdentityHash, SignedIdentity};
 use phalanx_common::{RefusalCode, Timestamp, WallClock};
 use phalanx_gossip::member::IdentityDigest;
@@ -190,23 +189,19 @@ impl IdentityCache {
     /// Verifies the identity that a peer presented in a handshake.
     pub(crate) fn verify_presented(
         &mut self,
-        context: &mut MembershipContext,
+        outbox: &mut Outbox,
         link: LinkId,
         source: IpAddr,
         signed: SignedIdentity,
     ) {
         self.from_handshakes.push_back((link, source, signed));
-        self.start_queued(context);
+        self.start_queued(outbox);
     }
 
     /// Verifies an identity relayed by another member.
-    pub(crate) fn verify_fetched(
-        &mut self,
-        context: &mut MembershipContext,
-        signed: SignedIdentity,
-    ) {
+    pub(crate) fn verify_fetched(&mut self, outbox: &mut Outbox, signed: SignedIdentity) {
         self.fetched.push_back(signed);
-        self.start_queued(context);
+        self.start_queued(outbox);
     }
 
     /// Returns whether enough fetched identities are queued to keep the driver busy for now.
@@ -220,9 +215,9 @@ impl IdentityCache {
     }
 
     /// Hands queued identities to the driver, up to [`VERIFICATIONS_MAX`] of each kind.
-    pub(crate) fn start_queued(&mut self, context: &mut MembershipContext) {
+    pub(crate) fn start_queued(&mut self, outbox: &mut Outbox) {
         while let Some((id, signed)) = self.start_next() {
-            context.emit(MembershipOutput::VerifyIdentity {
+            outbox.push_back(MembershipOutput::VerifyIdentity {
                 id,
                 signed_identity: signed,
             });

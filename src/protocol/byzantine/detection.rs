@@ -19,9 +19,7 @@ impl ByzantineNode<'_> {
         updates.iter().for_each(|update| body.extend(update));
         let node = &mut *self.0;
         let identities = &mut node.identities;
-        let local = &node.local;
-        node.datagrams
-            .send(&mut node.context, local, identities, to, body);
+        node.datagrams.send(&mut node.context, identities, to, body);
     }
 
     /// Floods every member except `spared` with accusations against each other, forged in the names

@@ -23,8 +23,8 @@ use super::poll::{Poll, PollReply, send_reply};
 use super::report::{matrix, verdicts};
 use crate::context::MembershipContext;
 use crate::interface::{LinkId, MembershipOutput};
-use crate::links::{LinkOwner, LinkTable};
-use crate::requests::{ReplyTo, RequestId, RequestOwner, Requests};
+use crate::links::LinkOwner;
+use crate::requests::{ReplyTo, RequestId, RequestOwner};
 use crate::wire::frame::{PEER_CHECKS_MAX, PeerCheck, PeerCheckFailure, Request};
 use phalanx_common::{RefusalCode, Timestamp};
 use phalanx_gossip::member::MemberId;
@@ -95,8 +95,6 @@ impl ConnectivityCheck {
     pub(crate) fn start(
         &mut self,
         context: &mut MembershipContext,
-        requests: &mut Requests,
-        links: &mut LinkTable,
         chain: Option<Vec<Vec<u8>>>,
     ) -> Result<(), ConnectivityCheckError> {
         let others = live_others(context);
@@ -115,15 +113,7 @@ impl ConnectivityCheck {
         let has_chain = chain.is_some();
         let body = chain.map_or(Request::CheckPeers, Request::VerifyChain);
         let owner = RequestOwner::Connectivity;
-        let poll = Poll::start(
-            context,
-            requests,
-            links,
-            owner,
-            &body,
-            others,
-            CHECK_TIMEOUT,
-        );
+        let poll = Poll::start(context, owner, &body, others, CHECK_TIMEOUT);
         self.outbound = Some(OutboundConnectivityCheck { has_chain, poll });
         Ok(())
     }
@@ -230,23 +220,18 @@ impl ConnectivityCheck {
 // Progress.
 impl ConnectivityCheck {
     /// Starts more dials as slots free up, and delivers the results of finished checks.
-    pub(crate) fn advance(&mut self, context: &mut MembershipContext, links: &mut LinkTable) {
+    pub(crate) fn advance(&mut self, context: &mut MembershipContext) {
         if self.inbound.is_empty() && self.outbound.is_none() {
             return;
         }
         let requesters: Vec<MemberId> = self.inbound.keys().cloned().collect();
         for requester in requesters {
-            self.advance_for(context, links, &requester);
+            self.advance_for(context, &requester);
         }
         self.finish(context);
     }
 
-    fn advance_for(
-        &mut self,
-        context: &mut MembershipContext,
-        links: &mut LinkTable,
-        requester: &MemberId,
-    ) {
+    fn advance_for(&mut self, context: &mut MembershipContext, requester: &MemberId) {
         let Some(inbound) = self.inbound.get_mut(requester) else {
             return;
         };
@@ -260,7 +245,7 @@ impl ConnectivityCheck {
                 check: self.last_id,
                 id: id.clone(),
             };
-            links.dial(context, addr, owner);
+            context.links_mut().dial(addr, owner);
             inbound.in_flight.insert(self.last_id, id);
         }
         let is_done = inbound.todo.is_empty() && inbound.in_flight.is_empty();

@@ -4,8 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crate::context::MembershipContext;
-use crate::links::LinkTable;
-use crate::requests::{ReplyTo, RequestId, RequestOwner, Requests};
+use crate::requests::{ReplyTo, RequestId, RequestOwner};
 use crate::wire::frame::{PeerCheck, PeerCheckFailure, Reply, Request};
 use phalanx_common::RefusalCode;
 use phalanx_gossip::member::MemberId;
@@ -24,8 +23,6 @@ pub(super) struct Poll {
 impl Poll {
     pub(super) fn start(
         context: &mut MembershipContext,
-        requests: &mut Requests,
-        links: &mut LinkTable,
         owner: RequestOwner,
         body: &Request,
         members: Vec<MemberId>,
@@ -33,7 +30,7 @@ impl Poll {
     ) -> Self {
         let deadline = context.now + timeout;
         let ask = |id: MemberId| {
-            let request = requests.start(context, links, &id, owner, body.clone(), deadline);
+            let request = context.request(&id, owner, body.clone(), deadline);
             (request, id)
         };
         Self {
@@ -71,5 +68,5 @@ pub(super) fn send_reply(context: &mut MembershipContext, to: ReplyTo, reply: Po
         Ok(checks) => (None, checks),
         Err(failure) => (Some(failure), Vec::new()),
     };
-    to.send(context, Reply::PeerChecks { failure, checks });
+    context.reply(to, Reply::PeerChecks { failure, checks });
 }

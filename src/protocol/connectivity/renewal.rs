@@ -10,8 +10,7 @@ use super::poll::{Poll, PollReply, send_reply};
 use crate::context::MembershipContext;
 use crate::identities::ChainVerdict;
 use crate::interface::{ChainVerificationId, MembershipOutput};
-use crate::links::LinkTable;
-use crate::requests::{ReplyTo, RequestId, RequestOwner, Requests};
+use crate::requests::{ReplyTo, RequestId, RequestOwner};
 use crate::verification::VerifiedIdentity;
 use crate::wire::frame::{PeerCheckFailure, Request};
 use phalanx_common::RefusalCode;
@@ -40,21 +39,11 @@ impl RenewalPolls {
     pub(crate) fn start(
         &mut self,
         context: &mut MembershipContext,
-        requests: &mut Requests,
-        links: &mut LinkTable,
         chain: Vec<Vec<u8>>,
         members: Vec<MemberId>,
     ) {
         let (owner, body) = (RequestOwner::Renewal, Request::VerifyChain(chain));
-        self.poll = Some(Poll::start(
-            context,
-            requests,
-            links,
-            owner,
-            &body,
-            members,
-            VERDICT_TIMEOUT,
-        ));
+        self.poll = Some(Poll::start(context, owner, &body, members, VERDICT_TIMEOUT));
     }
 
     /// Records a member's reply, or its failure to reply.
@@ -119,12 +108,11 @@ impl RenewalPolls {
     pub(crate) fn handle_chain_verified(
         &mut self,
         context: &mut MembershipContext,
-        table: &LinkTable,
         id: ChainVerificationId,
         fault: Option<PeerCheckFailure>,
     ) {
         if let Some(reply_to) = self.chains.remove(&id)
-            && table.peer(reply_to.link).is_some()
+            && context.links.peer(reply_to.link).is_some()
         {
             send_reply(context, reply_to, fault.map_or(Ok(Vec::new()), Err));
         }

@@ -1,26 +1,26 @@
 //! Decides whether an authenticated peer may use a connection. Joiners are authorized separately,
 //! in `join::incoming`.
 
-use crate::identities::MemberCertificates;
+use crate::context::MembershipContext;
+use crate::identities::{IdentityVerifier, MemberCertificates};
 use crate::interface::{LinkId, PeerInfo};
-use crate::links::{LinkTable, MESSAGE_LINKS_MAX};
+use crate::links::MESSAGE_LINKS_MAX;
 use phalanx_common::RefusalCode;
 
 /// Checks that the id of a peer we've dialed isn't bound to another key. This must pass before we
 /// send the peer anything confidential.
 ///
-/// If the peer has taken over the real member's address, this is noted in `links`.
+/// If the peer has taken over the real member's address, this is noted in the link table.
 pub(crate) fn listener(
-    certificates: &MemberCertificates<'_>,
-    links: &mut LinkTable,
+    context: &mut MembershipContext,
+    identities: &IdentityVerifier,
     peer: &PeerInfo,
 ) -> Result<(), RefusalCode> {
-    if certificates.may_use_id(peer) {
+    if identities.certificates(context).may_use_id(peer) {
         return Ok(());
     }
-    let member = certificates.swim.member(peer.id.as_str());
-    if member.is_some_and(|member| member.record().addr == peer.addr) {
-        links.mark_address_reused(peer.id.clone());
+    if context.addr_of(&peer.id) == Some(peer.addr) {
+        context.links.mark_address_reused(peer.id.clone());
     }
     Err(RefusalCode::MemberIdInUse)
 }
@@ -42,17 +42,18 @@ pub(crate) fn member(
 
 /// Checks that the peer is a live member with room for `link` among its message connections.
 pub(crate) fn messages(
-    certificates: &MemberCertificates<'_>,
-    links: &LinkTable,
+    context: &MembershipContext,
+    identities: &IdentityVerifier,
     link: LinkId,
     peer: &PeerInfo,
 ) -> Result<(), RefusalCode> {
-    member(certificates, peer)?;
-    let member = certificates.swim.member(peer.id.as_str());
-    let others = links.message_links(&peer.id).filter(|other| *other != link);
-    if !certificates.options.messaging {
+    let certificates = identities.certificates(context);
+    member(&certificates, peer)?;
+    let links = context.links.message_links(&peer.id);
+    let others = links.filter(|other| *other != link);
+    if !context.options.messaging {
         Err(RefusalCode::MessagingDisabled)
-    } else if !member.is_some_and(|member| member.state().is_live()) {
+    } else if !context.is_live(&peer.id) {
         Err(RefusalCode::JoinFirst)
     } else if !certificates.is_still_valid(peer) {
         // `member` has already ruled out a rejected identity.

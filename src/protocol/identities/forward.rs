@@ -5,7 +5,6 @@
 //! sends the record to a few members that can fetch it without a handshake.
 
 use crate::context::MembershipContext;
-use crate::links::LinkTable;
 use phalanx_gossip::member::MemberId;
 
 /// This reaches 98 % of the members. The rest find the identity at any member that they ask.
@@ -22,21 +21,16 @@ impl NewIdentities {
 
     /// Forwards the records, unless the cluster is small enough to be fully connected or this node
     /// is too busy. Members that don't get a record this way will still fetch its identity.
-    pub(super) fn forward(
-        &mut self,
-        context: &mut MembershipContext,
-        links: &LinkTable,
-        is_forming: bool,
-    ) {
+    pub(super) fn forward(&mut self, context: &mut MembershipContext, is_forming: bool) {
         let ids = std::mem::take(&mut self.0);
         if ids.is_empty()
             || is_forming
             || context.swim.prober().is_slow()
-            || !links.is_sample(context)
+            || !context.links.is_sample(&context.swim)
         {
             return;
         }
-        for to in links.sample_connected(context, FANOUT) {
+        for to in context.sample_connected(FANOUT) {
             context.swim.send_records(&to, &ids);
         }
     }

@@ -18,7 +18,7 @@
 use super::IdentityVerifier;
 use crate::context::MembershipContext;
 use crate::interface::{CertExpiryPolicy, Refusal};
-use crate::links::{ClosedLink, LinkTable};
+use crate::links::ClosedLink;
 use crate::verification::VerifyResult;
 use phalanx_common::RefusalCode;
 use phalanx_gossip::member::MemberId;
@@ -41,7 +41,6 @@ impl IdentityVerifier {
     pub(crate) fn check_switched_identity(
         &mut self,
         context: &mut MembershipContext,
-        links: &mut LinkTable,
         result: &VerifyResult,
     ) -> Option<Refusal> {
         let (id, code) = (&result.claims.as_ref()?.id, result.outcome.err()?);
@@ -49,7 +48,7 @@ impl IdentityVerifier {
         if switch.identity != result.digest || !expels(context, code) {
             return None;
         }
-        self.lock_out(context, links, id, code)
+        self.lock_out(context, id, code)
     }
 
     /// Locks a member out if it has switched and a dial found an untrusted certificate at its
@@ -57,7 +56,6 @@ impl IdentityVerifier {
     pub(crate) fn check_switched_listener(
         &mut self,
         context: &mut MembershipContext,
-        links: &mut LinkTable,
         closed: &ClosedLink,
     ) {
         let code = closed.end.code();
@@ -68,7 +66,7 @@ impl IdentityVerifier {
             && self.has_switched(member.id())
         {
             let id = member.id().clone();
-            self.lock_out(context, links, &id, code);
+            self.lock_out(context, &id, code);
         }
     }
 }

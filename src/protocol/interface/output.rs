@@ -1,5 +1,6 @@
 //! Requests from the state machine to its driver.
 
+use std::collections::VecDeque;
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -124,6 +125,9 @@ pub enum MembershipOutput {
     /// at that time.
     Wait(Option<NextWakeup>),
 }
+
+/// Outputs that the driver has yet to poll.
+pub(crate) type Outbox = VecDeque<MembershipOutput>;
 
 /// The transports that a driver may use for a dial.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

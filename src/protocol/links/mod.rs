@@ -27,9 +27,9 @@ pub(crate) use handshake::{
 #[cfg(test)]
 pub(crate) use owner::DIAL_BACK_TIMEOUT;
 pub(crate) use owner::{ClosedLink, LinkClosure, LinkOwner};
-pub(crate) use table::LIVENESS_PING;
 pub use table::{
     ConnectError, HedgeTimer, LinkTable, MESSAGE_LINKS_MAX, RoundTrips, STALL_TIMEOUT,
 };
 #[cfg(test)]
 pub(crate) use table::{LINKS_MAX, QUEUED_BODIES_MAX, UNAUTHENTICATED_MAX};
+pub(crate) use table::{LIVENESS_PING, LinksMut, timeout_floor};

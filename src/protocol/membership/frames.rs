@@ -21,24 +21,23 @@ impl Membership {
         link: LinkId,
         frame: Frame,
     ) -> Result<(), ProtocolViolation> {
-        let links = &mut self.links;
-        let (peer, generation) = links.peer(link).ok_or(ProtocolViolation)?;
+        let (peer, generation) = self.context.links.peer(link).ok_or(ProtocolViolation)?;
         let peer = peer.clone();
         // A later generation can replace a tombstone without any event that would close the
         // connection, and a revocation can't reach an identity that this node no longer stores.
         if self.context.is_tls() && !self.identities.trusts(&peer, generation) {
-            self.links.close(&mut self.context, link, LinkClosure::Bye);
+            self.context.close(link, LinkClosure::Bye);
             return Ok(());
         }
         match frame {
             Frame::Reply {
                 reply: Reply::Ack { .. },
                 ..
-            } => links.record_ack(&mut self.context, link),
-            _ => links.record_received(&mut self.context, link),
+            } => self.context.links_mut().record_ack(link),
+            _ => self.context.links_mut().record_received(link),
         }
         match frame {
-            Frame::Bye => links.handle_bye(&mut self.context, link),
+            Frame::Bye => self.context.links_mut().handle_bye(link),
             Frame::Unknown { .. } => {}
             Frame::Request { id, request } => {
                 self.handle_request(ReplyTo { link, id }, &peer, generation, request)?;
@@ -49,7 +48,6 @@ impl Membership {
                 let body = GossipBody::decode(&body).map_err(|_| ProtocolViolation)?;
                 let result = self.identities.receive_body(
                     &mut self.context,
-                    &self.local,
                     peer.as_str(),
                     generation,
                     Channel::Connection,
@@ -85,7 +83,7 @@ impl Membership {
                     .swim
                     .handle_contact(context.now, from.as_str(), generation);
                 let view = context.swim.view().hash();
-                reply_to.send(context, Reply::Ack { view });
+                context.reply(reply_to, Reply::Ack { view });
             }
             Request::Sync { view, origin } => {
                 self.cluster.observe_cluster(context, origin, None);
@@ -120,14 +118,13 @@ impl Membership {
                 let has_update =
                     update.has_arrived(&context.swim, &self.metadata, from, generation);
                 let is_confirmed = has_update && !self.incoming.has_accepted();
-                barrier::reply(context, &self.links, reply_to, from, is_confirmed);
+                barrier::reply(context, reply_to, from, is_confirmed);
             }
             Request::WantIdentities(_) if !context.is_tls() => return Err(ProtocolViolation),
             Request::WantIdentities(digests) => {
-                self.identities
-                    .handle_request(context, &self.local, reply_to, &digests);
+                self.identities.handle_request(context, reply_to, &digests);
             }
-            Request::Unknown => reply_to.send(context, Reply::Unsupported),
+            Request::Unknown => context.reply(reply_to, Reply::Unsupported),
         }
         Ok(())
     }
@@ -139,9 +136,9 @@ impl Membership {
         from: &MemberId,
         entries: Vec<SyncPageEntry>,
     ) -> Result<(), ProtocolViolation> {
-        let corrections =
-            self.identities
-                .receive_page(&mut self.context, &self.local, from, link, entries);
+        let corrections = self
+            .identities
+            .receive_page(&mut self.context, from, link, entries);
         self.send_corrections(link, corrections.ok_or(ProtocolViolation)?);
         Ok(())
     }
@@ -151,7 +148,7 @@ impl Membership {
     pub(super) fn send_corrections(&mut self, link: LinkId, entries: Vec<SyncPageEntry>) {
         if let Some(held) = self.outgoing.corrections(link) {
             held.extend(entries);
-        } else if self.links.peer(link).is_some() && !entries.is_empty() {
+        } else if self.context.links.peer(link).is_some() && !entries.is_empty() {
             let mut unique = SyncCorrections::default();
             unique.extend(entries);
             sync::send_pages(&mut self.context, link, unique.into_entries());

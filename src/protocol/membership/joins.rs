@@ -13,9 +13,6 @@ impl Membership {
         JoinerSide {
             joins: &mut self.outgoing,
             context: &mut self.context,
-            local: &mut self.local,
-            links: &mut self.links,
-            requests: &mut self.requests,
             identities: &mut self.identities,
             cluster: &mut self.cluster,
             discovery: &mut self.discovery,
@@ -26,8 +23,6 @@ impl Membership {
         ContactSide {
             joins: &mut self.incoming,
             context: &mut self.context,
-            local: &self.local,
-            links: &mut self.links,
             identities: &mut self.identities,
             cluster: &mut self.cluster,
             discovery: &self.discovery,

@@ -22,11 +22,12 @@ impl Membership {
     /// Stops treating a dial as silent. If the handshake is slow from here on, one of the two nodes
     /// is probably busy, and more dials would only add to its load.
     pub(crate) fn handle_answered(&mut self, link: LinkId) {
-        self.links.record_answer(self.context.now, link);
+        self.context.links.record_answer(self.context.now, link);
         if let Some(addr) = self.outgoing.addr(link) {
             self.discovery.record_answer(addr);
         }
-        if let Some(LinkOwner::MemberDial(id) | LinkOwner::MessageDial(id)) = self.links.owner(link)
+        if let Some(LinkOwner::MemberDial(id) | LinkOwner::MessageDial(id)) =
+            self.context.links.owner(link)
         {
             self.broken_links.clear(id);
         }
@@ -35,40 +36,33 @@ impl Membership {
     /// Starts the handshake on a new connection. The dialer speaks first.
     pub(crate) fn handle_opened(&mut self, link: LinkId, opened: OpenedLink) {
         if !link.is_dialed() {
-            return self.links.handle_accepted(&mut self.context, link, opened);
+            return self.context.links_mut().handle_accepted(link, opened);
         }
         self.handle_answered(link);
         let context = &mut self.context;
-        let Some(purpose) = self.links.owner(link).and_then(LinkOwner::purpose) else {
+        let Some(purpose) = context.links.owner(link).and_then(LinkOwner::purpose) else {
             // We've given up on the dial in the meantime.
             return context.emit(MembershipOutput::Close(link));
         };
-        if !self.local.has_started() {
-            return self
-                .links
-                .close(context, link, LinkClosure::Cancel(RefusalCode::Busy));
+        if !context.local.has_started() {
+            return context.close(link, LinkClosure::Cancel(RefusalCode::Busy));
         }
-        self.links.handle_dialed(context, link, opened);
+        context.links_mut().handle_dialed(link, opened);
         // A join must present the identity in our record, which no longer fits this connection.
-        if matches!(self.links.owner(link), Some(LinkOwner::OutgoingJoin))
-            && self.local.has_renewed_since(&opened.channel)
+        if matches!(context.links.owner(link), Some(LinkOwner::OutgoingJoin))
+            && context.local.has_renewed_since(&opened.channel)
         {
             return self.restart_join(link);
         }
         let echo = self.incoming.dial_back_echo(link);
-        self.links.send_hello(
-            context,
-            &self.local,
-            link,
-            purpose,
-            echo,
-            self.cluster.origin(),
-        );
+        context
+            .links_mut()
+            .send_hello(link, purpose, echo, self.cluster.origin());
     }
 
     /// Passes a frame to the connection's owner, or to the handshake if that is still running.
     pub(crate) fn route_frame(&mut self, link: LinkId, frame: Frame) -> Result<(), RefusalCode> {
-        let Some(owner) = self.links.owner(link) else {
+        let Some(owner) = self.context.links.owner(link) else {
             // We've closed the connection, but the peer hasn't noticed yet.
             return Ok(());
         };
@@ -79,14 +73,14 @@ impl Membership {
         if let Frame::Refused { code, after_ms } = frame {
             let after = Duration::from_millis(after_ms.into());
             let end = LinkClosure::Refused { code, after };
-            self.links.close(&mut self.context, link, end);
+            self.context.close(link, end);
             return Ok(());
         }
         if matches!(owner, LinkOwner::Member(_)) {
             return Ok(self.handle_member_frame(link, frame)?);
         }
         if matches!(frame, Frame::Bye) {
-            self.links.close(&mut self.context, link, LinkClosure::Bye);
+            self.context.close(link, LinkClosure::Bye);
             return Ok(());
         }
         if self.is_outdated_join(link) {
@@ -97,7 +91,7 @@ impl Membership {
         if matches!(frame, Frame::Unknown { .. }) {
             return self.handle_handshake_frame(link, frame);
         }
-        let Some(link) = self.links.authenticated(link).cloned() else {
+        let Some(link) = self.context.links.authenticated(link).cloned() else {
             return self.handle_handshake_frame(link, frame);
         };
         match owner {
@@ -113,8 +107,8 @@ impl Membership {
     }
 
     fn handle_handshake_frame(&mut self, link: LinkId, frame: Frame) -> Result<(), RefusalCode> {
-        let (links, cache) = (&mut self.links, self.identities.cache());
-        let step = links.handle_handshake_frame(&self.context, &self.local, cache, link, frame)?;
+        let mut links = self.context.links_mut();
+        let step = links.handle_handshake_frame(self.identities.cache(), link, frame)?;
         self.advance_handshake(link, step)
     }
 
@@ -135,18 +129,18 @@ impl Membership {
     ) -> Result<(), RefusalCode> {
         match step {
             HandshakeStep::Ignore => {}
-            HandshakeStep::Reply(frame) => self.context.send_handshake(link, frame),
+            HandshakeStep::Reply(frame) => self.context.links_mut().send_handshake(link, frame),
             HandshakeStep::Verify(source, identity) => {
                 let cache = self.identities.cache_mut();
-                cache.verify_presented(&mut self.context, link, source, identity);
+                cache.verify_presented(&mut self.context.outbox, link, source, identity);
             }
             // Nodes that start together may be dialed before their own identity is ready. The
             // dialer then waits for `start_generation`.
-            HandshakeStep::AuthorizeDialer(_) if !self.local.has_started() => {}
+            HandshakeStep::AuthorizeDialer(_) if !self.context.local.has_started() => {}
             HandshakeStep::AuthorizeDialer(dialer) => self.answer_dialer(link, &dialer)?,
             HandshakeStep::AuthorizeListener(link) => self.answer_listener(&link)?,
             HandshakeStep::Serve(link) => match link.purpose() {
-                LinkPurpose::Join => self.links.assign_to_join(&link),
+                LinkPurpose::Join => self.context.links.assign_to_join(&link),
                 LinkPurpose::Member => self.open_member_link(&link),
                 LinkPurpose::Messages => self.open_message_link(&link),
                 // Only the contact point's `Bye` is left.
@@ -162,7 +156,6 @@ impl Membership {
         link: LinkId,
         dialer: &AuthenticatedPeer,
     ) -> Result<(), RefusalCode> {
-        let certificates = self.certificates();
         let purpose = dialer.hello().purpose;
         let mut echo = None;
         match purpose {
@@ -170,23 +163,23 @@ impl Membership {
             LinkPurpose::DialBack(join) => {
                 echo = self.as_joiner().answer_dial_back(join, dialer)?
             }
-            LinkPurpose::Member => authorize::member(&certificates, dialer.info())?,
+            LinkPurpose::Member => authorize::member(&self.certificates(), dialer.info())?,
             LinkPurpose::Messages => {
-                authorize::messages(&certificates, &self.links, link, dialer.info())?
+                authorize::messages(&self.context, &self.identities, link, dialer.info())?
             }
         }
         let origin = self.cluster.origin();
-        self.links
-            .send_hello(&mut self.context, &self.local, link, purpose, echo, origin);
+        self.context
+            .links_mut()
+            .send_hello(link, purpose, echo, origin);
         Ok(())
     }
 
     /// Gets on with whatever we dialed a connection for, if the right peer has answered.
     fn answer_listener(&mut self, link: &AuthenticatedLink) -> Result<(), RefusalCode> {
-        let Some(owner) = self.links.owner(link.id()) else {
+        let Some(owner) = self.context.links.owner(link.id()) else {
             return Ok(());
         };
-        let certificates = self.identities.certificates(&self.context);
         let peer = link.peer();
         match owner {
             LinkOwner::OutgoingJoin => self.as_joiner().request_join(link)?,
@@ -201,18 +194,19 @@ impl Membership {
             }
             LinkOwner::Check { check, .. } => {
                 self.connectivity.handle_checked(*check, None);
-                self.links
-                    .close(&mut self.context, link.id(), LinkClosure::Bye);
+                self.context.close(link.id(), LinkClosure::Bye);
             }
             LinkOwner::MemberDial(_) => {
-                authorize::listener(&certificates, &mut self.links, peer)?;
-                authorize::member(&certificates, peer)?;
-                self.context.send_handshake(link.id(), Frame::Ready);
+                authorize::listener(&mut self.context, &self.identities, peer)?;
+                authorize::member(&self.certificates(), peer)?;
+                self.context
+                    .links_mut()
+                    .send_handshake(link.id(), Frame::Ready);
                 self.open_member_link(link);
             }
             LinkOwner::MessageDial(_) => {
-                authorize::listener(&certificates, &mut self.links, peer)?;
-                authorize::member(&certificates, peer)?;
+                authorize::listener(&mut self.context, &self.identities, peer)?;
+                authorize::member(&self.certificates(), peer)?;
                 self.open_message_link(link);
             }
             // These owners never dial.
@@ -231,30 +225,25 @@ impl Membership {
         let (certificates, peer) = (self.certificates(), link.peer());
         let is_trusted = certificates.is_member(peer) && certificates.is_still_valid(peer);
         if self.context.is_tls() && !is_trusted {
-            return self
-                .links
-                .close(&mut self.context, link.id(), LinkClosure::Bye);
+            return self.context.close(link.id(), LinkClosure::Bye);
         }
         let context = &mut self.context;
         let member = &peer.id;
-        self.links.promote_to_member(context.now, link);
+        context.links.promote_to_member(context.now, link);
         self.quorum.send_voters(context, link.id());
-        self.links.finish_dial(context, link.id(), member);
-        self.requests
-            .handle_connected(context, &mut self.links, member);
-        self.links.close_surplus(context, member);
-        self.links.check_older_links(context, member);
+        context.links_mut().finish_dial(link.id(), member);
+        context.requests_mut().handle_connected(member);
+        context.links_mut().close_surplus(member);
+        context.links_mut().check_older_links(member);
     }
 
     /// Hands a message connection to the driver, unless the peer lost the right to one during the
     /// handshake.
     fn open_message_link(&mut self, link: &AuthenticatedLink) {
         self.broken_links.clear(&link.peer().id);
-        match authorize::messages(&self.certificates(), &self.links, link.id(), link.peer()) {
-            Ok(()) => self.links.hand_over(&mut self.context, link),
-            Err(code) => self
-                .links
-                .close(&mut self.context, link.id(), LinkClosure::Cancel(code)),
+        match authorize::messages(&self.context, &self.identities, link.id(), link.peer()) {
+            Ok(()) => self.context.links_mut().hand_over(link),
+            Err(code) => self.context.close(link.id(), LinkClosure::Cancel(code)),
         }
     }
 }
@@ -263,13 +252,13 @@ impl Membership {
 impl Membership {
     /// Gives up on the dials, handshakes and joins whose deadlines have passed.
     pub(crate) fn expire_links(&mut self) {
-        while let Some(link) = self.links.next_expired(self.context.now) {
-            match self.links.owner(link) {
+        while let Some(link) = self.context.links.next_expired(self.context.now) {
+            match self.context.links.owner(link) {
                 Some(LinkOwner::IncomingJoin) => self.as_contact().handle_timeout(link),
-                _ => self.links.time_out(&mut self.context, link),
+                _ => self.context.links_mut().time_out(link),
             }
             // A failed dial-back ends its join, which mustn't then time out as well.
-            while let Some(closed) = self.links.next_closed() {
+            while let Some(closed) = self.context.links.next_closed() {
                 self.handle_closed(closed);
             }
         }
@@ -277,7 +266,7 @@ impl Membership {
 
     /// Restarts the joins whose handshakes are out of date, even if their peers stay silent.
     pub(super) fn restart_outdated_joins(&mut self) {
-        for link in self.links.ids() {
+        for link in self.context.links.ids() {
             if self.is_outdated_join(link) {
                 self.restart_join(link);
             }
@@ -289,11 +278,12 @@ impl Membership {
     /// Either we can no longer vouch for the peer, or we've renewed our certificate, in which case
     /// our record and the dial-back would no longer match our hello.
     fn is_outdated_join(&self, link: LinkId) -> bool {
-        let Some(LinkOwner::OutgoingJoin | LinkOwner::IncomingJoin) = self.links.owner(link) else {
+        let (links, local) = (&self.context.links, &self.context.local);
+        let Some(LinkOwner::OutgoingJoin | LinkOwner::IncomingJoin) = links.owner(link) else {
             return false;
         };
-        let identity = self.local.signed_identity().map(SignedIdentity::hash);
-        let (hello, join) = (self.links.our_hello(link), self.links.authenticated(link));
+        let identity = local.signed_identity().map(SignedIdentity::hash);
+        let (hello, join) = (links.our_hello(link), links.authenticated(link));
         hello.is_some_and(|hello| hello.identity != identity)
             || join.is_some_and(|join| !self.certificates().is_still_valid(join.peer()))
     }
@@ -306,7 +296,7 @@ impl Membership {
         } else {
             LinkClosure::busy(Duration::ZERO)
         };
-        self.links.close(&mut self.context, link, end);
+        self.context.close(link, end);
     }
 
     /// Cleans up after a closed connection, which may in turn close others.
@@ -315,9 +305,8 @@ impl Membership {
         let code = closed.end.code();
         let context = &mut self.context;
         self.identities.cache_mut().cancel(link);
-        self.identities.forget_strangers(&self.links);
-        self.identities
-            .check_switched_listener(context, &mut self.links, &closed);
+        self.identities.forget_strangers(context);
+        self.identities.check_switched_listener(context, &closed);
         // How a refusal is reported depends on the join that it ends, so this has to come first.
         if closed.is_unexpected {
             let reason = self.outgoing.reason(closed.addr);
@@ -335,10 +324,7 @@ impl Membership {
                 .connectivity
                 .handle_checked(*check, Some(closed.fault())),
             LinkOwner::MemberDial(id) => {
-                if self
-                    .requests
-                    .handle_dial_failed(&mut self.links, link, id, code)
-                {
+                if context.requests_mut().handle_dial_failed(link, id, code) {
                     self.handle_dial_failed(id, &closed);
                 }
             }
@@ -348,8 +334,7 @@ impl Membership {
                 self.handle_dial_failed(id, &closed);
             }
             LinkOwner::Member(_) => {
-                self.requests
-                    .handle_closed(context, &mut self.links, &closed);
+                context.requests_mut().handle_closed(&closed);
                 self.connectivity.handle_closed(link);
             }
         }
@@ -364,7 +349,7 @@ impl Membership {
         match closed.end.code() {
             // We gave up on the dial ourselves, so the code says nothing about the member.
             _ if matches!(closed.end, LinkClosure::Cancel(_)) => {}
-            RefusalCode::JoinFirst if self.local.is_running() => {
+            RefusalCode::JoinFirst if self.context.local.is_running() => {
                 let steps = self.discovery.rejoin(
                     &self.context,
                     &self.identities,

@@ -8,7 +8,6 @@
 use rand::seq::IteratorRandom;
 
 use crate::context::MembershipContext;
-use crate::links::LinkTable;
 use phalanx_common::Timestamp;
 use phalanx_gossip::member::MemberId;
 use phalanx_gossip::swim::Member;
@@ -55,12 +54,7 @@ impl RollCall {
 
     /// Pings members through those that have answered and over connections, in case only the direct
     /// UDP path is broken. Redialing the dead is left to discovery.
-    pub(super) fn ping_indirectly(
-        self,
-        context: &mut MembershipContext,
-        links: &LinkTable,
-        members: &[MemberId],
-    ) {
+    pub(super) fn ping_indirectly(self, context: &mut MembershipContext, members: &[MemberId]) {
         let relays: Vec<_> = self.answers(context).cloned().collect();
         let mut relays = relays.iter().cycle();
         for id in members {
@@ -70,7 +64,7 @@ impl RollCall {
             if let Some(relay) = relays.next() {
                 context.swim.ping_member_through(context.now, id, relay);
             }
-            if !links.should_defer_dial(context, id) {
+            if !context.should_defer_dial(id) {
                 context.swim.ping_member_over_connection(context.now, id);
             }
         }

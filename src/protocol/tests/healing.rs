@@ -52,7 +52,10 @@ fn slow_node_skips_healing_while_join_is_under_way() {
         node.as_joiner().start_join(addr(9), JoinReason::Contact);
         let (_, link) = dials(&mut node)[0];
         let (id, generation) = (MemberId::new("d").unwrap(), Generation::new(1));
-        let link = node.links.assume_authenticated(link, &id, generation);
+        let link = node
+            .context
+            .links
+            .assume_authenticated(link, &id, generation);
         node.as_joiner().request_join(&link).unwrap();
         assert_eq!(heal(&mut node), expected);
     }

@@ -194,7 +194,7 @@ fn every_answer_must_prove_join_token() {
                 "{answer}"
             );
             assert_eq!(
-                without.nodes[1].membership.local.generation(),
+                without.nodes[1].membership.context.local.generation(),
                 generation(1)
             );
         }

@@ -86,9 +86,7 @@ fn cancelled_message_dial_starts_no_rejoin() {
     world.black_holes.insert(world.nodes[0].addr);
     world.dial_for_messages(1, 0);
     let id = world.id(0);
-    world.with(1, |node| {
-        node.links.cancel_message_dials(&mut node.context, &id)
-    });
+    world.with(1, |node| node.context.links_mut().cancel_message_dials(&id));
     assert_eq!(world.dial_failures(1), [RefusalCode::JoinFirst]);
     world.assert_idle(1);
 }

@@ -30,7 +30,7 @@ fn random_frames_and_closes_never_panic() {
             for n in 0..NODES {
                 admitted += world.committed(n).len();
                 // A node that has left never gets around to its deferred joins.
-                if world.nodes[n].membership.local.is_running() {
+                if world.nodes[n].membership.context.local.is_running() {
                     world.assert_idle(n);
                 }
             }
@@ -43,14 +43,12 @@ fn interfere(world: &mut AdmissionNetwork, rng: &mut Pcg64) {
     let now = world.now;
     let [n, peer] = [(); 2].map(|()| rng.random_range(0..NODES));
     let peer_id = world.id(peer);
-    let links = world.nodes[n].membership.links.ids();
+    let links = world.nodes[n].membership.context.links.ids();
     let link = links.choose(rng).copied().unwrap_or(LinkId::dialed(0));
     match rng.random_range(0..200) {
         0..40 => world.start_join(n, peer),
         40..50 => drop(world.with(n, |node| node.connect(now, &peer_id))),
-        50..60 => drop(world.with(n, |node| {
-            node.links.dial_member(&mut node.context, &peer_id)
-        })),
+        50..60 => drop(world.with(n, |node| node.context.links_mut().dial_member(&peer_id))),
         60..110 => {
             let mut frames = example_frames();
             let recent = world.frames.iter().rev().take(30);
@@ -69,7 +67,7 @@ fn interfere(world: &mut AdmissionNetwork, rng: &mut Pcg64) {
             world.with(n, |node| node.handle_timeout(node.context.now));
         }
         155..158 => world.with(n, |node| {
-            let next = node.local.generation().next();
+            let next = node.context.local.generation().next();
             node.as_joiner().raise_generation(next);
         }),
         158..162 => world.with(n, |node| node.reload_tls(now)),

@@ -17,7 +17,7 @@ fn distrusted_peer_loses_its_unfinished_join() {
                 world.add_member(n, peer);
             }
             start_unfinished_join(&mut world);
-            let link = world.nodes[n].membership.links.ids()[0];
+            let link = world.nodes[n].membership.context.links.ids()[0];
             show_progress(&mut world, n);
             assert!(!world.closed.contains(&(n, link)));
 
@@ -38,7 +38,7 @@ fn expired_peer_cannot_continue_its_join() {
         let mut world = AdmissionNetwork::tls(2);
         world.now = trust().not_after();
         start_unfinished_join(&mut world);
-        let link = world.nodes[n].membership.links.ids()[0];
+        let link = world.nodes[n].membership.context.links.ids()[0];
         world.now += Duration::from_secs(1);
         show_progress(&mut world, n);
         assert!(world.closed.contains(&(n, link)));
@@ -58,7 +58,7 @@ fn unlisted_contact_gets_no_member_connection() {
     while !world.joined(1) {
         assert!(world.step());
     }
-    assert_eq!(world.nodes[1].membership.links.members().count(), 0);
+    assert_eq!(world.nodes[1].membership.context.links.members().count(), 0);
 }
 
 #[test]

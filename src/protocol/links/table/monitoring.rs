@@ -9,14 +9,11 @@
 //! Each pair of members shares a single connection, plus a spare in clusters of up to
 //! [`SPARE_MEMBERS_MAX`] members.
 
-use rand::seq::IteratorRandom;
-
-use super::LinkTable;
-use crate::context::MembershipContext;
+use super::{LinkTable, LinksMut};
 use crate::interface::LinkId;
 use crate::links::LinkClosure;
 use phalanx_gossip::member::MemberId;
-use phalanx_gossip::swim::Member;
+use phalanx_gossip::swim::{Member, Swim};
 
 /// Target number of members to keep an idle connection to.
 const MONITORED_MAX: usize = 64;
@@ -31,57 +28,47 @@ const IDLE_MAX: usize = 70;
 /// would see such a reset. In a larger cluster, only a few would.
 const SPARE_MEMBERS_MAX: usize = 7;
 
-impl LinkTable {
+impl LinksMut<'_> {
     /// Opens an idle connection to a member, if there's room, so that we'll notice when its process
     /// exits. Small clusters that use UDP also get a spare connection, which is kept free of
     /// requests.
-    pub(crate) fn ensure_monitored(&mut self, context: &mut MembershipContext, id: &MemberId) {
-        let live_len = context.swim.view().live_len();
-        let member = context.swim.member(id.as_str());
-        let is_needed = match self.member_links(id).count() {
-            0 => live_len <= MONITORED_MAX || self.has_room_for(id),
-            1 => live_len <= SPARE_MEMBERS_MAX && member.is_some_and(|it| uses_udp(context, it)),
+    pub(crate) fn ensure_monitored(&mut self, id: &MemberId) {
+        let live_len = self.swim.view().live_len();
+        let member = self.swim.member(id.as_str());
+        let uses_udp = |member: &Member| self.options.local.udp && member.record().udp;
+        let is_needed = match self.table.member_links(id).count() {
+            0 => live_len <= MONITORED_MAX || self.table.has_room_for(id),
+            1 => live_len <= SPARE_MEMBERS_MAX && member.is_some_and(uses_udp),
             _ => false,
         };
-        if is_needed && !self.should_defer_dial(context, id) {
-            self.ensure_dialed(context, id);
+        let (now, swim, options) = (self.now, self.swim, self.options);
+        if is_needed && !self.table.should_defer_dial(now, swim, options, id) {
+            self.ensure_dialed(id);
         }
-    }
-
-    fn has_room_for(&self, id: &MemberId) -> bool {
-        // A member that closed our last connection is probably at its limit, and would have to
-        // close another connection to make room for us.
-        if self.closed_by.contains(id) && self.members().count() >= MONITORED_MAX / 2 {
-            return false;
-        }
-        self.members().count() < MONITORED_MAX
     }
 
     /// Closes a connection after the peer has sent `Bye`.
-    pub(crate) fn handle_bye(&mut self, context: &mut MembershipContext, link: LinkId) {
-        let open = self.member_link(link);
+    pub(crate) fn handle_bye(&mut self, link: LinkId) {
+        let open = self.table.member_link(link);
         if let Some(open) = open.filter(|_| link.is_dialed()) {
-            self.closed_by.insert(open.peer.clone());
+            self.table.closed_by.insert(open.peer.clone());
         }
-        self.close(context, link, LinkClosure::Bye);
+        self.close(link, LinkClosure::Bye);
     }
 
     /// Closes at most one idle connection that is redundant or over the limit.
-    pub(crate) fn close_unneeded(
-        &mut self,
-        context: &mut MembershipContext,
-        is_used: impl Fn(LinkId) -> bool,
-    ) {
-        let idle_since = context.now - context.options.handshake_timeout;
+    pub(crate) fn close_unneeded(&mut self, is_used: impl Fn(LinkId) -> bool) {
+        let idle_since = self.now - self.options.handshake_timeout;
         let is_idle = |link: &LinkId| {
-            self.member_link(*link)
+            self.table
+                .member_link(*link)
                 .is_some_and(|open| open.active_at() <= idle_since)
                 && !is_used(*link)
-                && !self.checks.contains_key(link)
+                && !self.table.checks.contains_key(link)
         };
-        let duplicate = self.duplicates(context).into_iter().find(is_idle);
-        if let Some(link) = duplicate.or_else(|| self.over_limit(context).filter(is_idle)) {
-            self.close(context, link, LinkClosure::Bye);
+        let duplicate = self.duplicates().into_iter().find(is_idle);
+        if let Some(link) = duplicate.or_else(|| self.over_limit().filter(is_idle)) {
+            self.close(link, LinkClosure::Bye);
         }
     }
 
@@ -91,13 +78,14 @@ impl LinkTable {
     /// These are left behind when a cluster grows, both sides dial simultaneously, or a stalled
     /// connection recovers. Only the side with the lower id closes them, so that the two don't each
     /// close a different one.
-    fn duplicates(&self, context: &MembershipContext) -> Vec<LinkId> {
-        if context.swim.view().live_len() <= SPARE_MEMBERS_MAX {
+    fn duplicates(&self) -> Vec<LinkId> {
+        if self.swim.view().live_len() <= SPARE_MEMBERS_MAX {
             return Vec::new();
         }
         let mut links: Vec<_> = self
+            .table
             .all_member_links()
-            .filter(|(_, open)| context.options.local.id < open.peer)
+            .filter(|(_, open)| self.options.local.id < open.peer)
             .map(|(link, open)| (&open.peer, open.received_at, link))
             .collect();
         links.sort_unstable();
@@ -107,13 +95,14 @@ impl LinkTable {
 
     /// Returns the least recently used connection if we have too many. Connections standing in for
     /// UDP are exempt, since the next probe would only redial them.
-    fn over_limit(&self, context: &MembershipContext) -> Option<LinkId> {
-        let swim = &context.swim;
-        if swim.view().live_len() <= IDLE_MAX || self.members().count() <= IDLE_MAX {
+    fn over_limit(&self) -> Option<LinkId> {
+        let swim = self.swim;
+        if swim.view().live_len() <= IDLE_MAX || self.table.members().count() <= IDLE_MAX {
             return None;
         }
         let gets_datagrams = |member| swim.exchanges_datagrams(member);
         let links: Vec<_> = self
+            .table
             .members()
             .filter(|(_, peer)| swim.member(peer.as_str()).is_some_and(gets_datagrams))
             .map(|(link, _)| link)
@@ -121,41 +110,25 @@ impl LinkTable {
         if links.len() <= IDLE_MAX {
             return None;
         }
-        self.least_needed(links)
+        self.table.least_needed(links)
+    }
+}
+
+impl LinkTable {
+    fn has_room_for(&self, id: &MemberId) -> bool {
+        // A member that closed our last connection is probably at its limit, and would have to
+        // close another connection to make room for us.
+        if self.closed_by.contains(id) && self.members().count() >= MONITORED_MAX / 2 {
+            return false;
+        }
+        self.members().count() < MONITORED_MAX
     }
 
     /// Returns whether the connections cover a fair sample of a cluster that is too large for them to
     /// cover it all. A further dial would then only displace another connection.
-    pub(crate) fn is_sample(&self, context: &MembershipContext) -> bool {
-        context.swim.view().live_len() > MONITORED_MAX
-            && self.members().count() >= MONITORED_MAX / 2
+    pub(crate) fn is_sample(&self, swim: &Swim) -> bool {
+        swim.view().live_len() > MONITORED_MAX && self.members().count() >= MONITORED_MAX / 2
     }
-
-    /// Picks the peers of up to `count` random connections.
-    pub(crate) fn sample_connected(
-        &self,
-        context: &mut MembershipContext,
-        count: usize,
-    ) -> Vec<MemberId> {
-        let peers = self.members().map(|(_, peer)| peer);
-        peers
-            .sample(&mut context.rng, count)
-            .into_iter()
-            .cloned()
-            .collect()
-    }
-
-    /// Picks a random live member that we're already connected to.
-    pub(crate) fn random_connected(&self, context: &mut MembershipContext) -> Option<MemberId> {
-        let peers = self.members().map(|(_, peer)| peer);
-        let live: Vec<_> = peers.filter(|peer| context.is_live(peer)).collect();
-        live.into_iter().choose(&mut context.rng).cloned()
-    }
-}
-
-/// Returns whether both this node and the member have UDP enabled.
-fn uses_udp(context: &MembershipContext, member: &Member) -> bool {
-    context.options.local.udp && member.record().udp
 }
 
 #[cfg(test)]

@@ -2,7 +2,6 @@
 
 use super::MetadataStore;
 use crate::context::MembershipContext;
-use crate::links::LinkTable;
 use phalanx_gossip::wire::update::RecordRef;
 
 impl MetadataStore {
@@ -10,12 +9,11 @@ impl MetadataStore {
     pub(crate) fn install_from(
         &mut self,
         context: &mut MembershipContext,
-        table: &LinkTable,
         record: &RecordRef<'_>,
         owner: Self,
     ) {
         if let Some(content) = owner.published {
-            self.install(context, table, &owner.own_id, record, content);
+            self.install(context, &owner.own_id, record, content);
         }
     }
 }

@@ -50,7 +50,7 @@ fn earlier_generation_stops_after_heal() {
             join(&mut cluster, *node, *contact);
         }
         cluster.advance(Duration::from_secs(15));
-        let is_stopped = [OLD, NEW].map(|node| cluster.nodes[node].local.is_stopped());
+        let is_stopped = [OLD, NEW].map(|node| cluster.nodes[node].context.local.is_stopped());
         assert_eq!(is_stopped, [true, false], "{security:?}, {joins:?}");
         let known = cluster.nodes[2].member(&MemberId::new("twin").unwrap());
         assert_eq!(known.unwrap().record().generation, generation);
@@ -74,6 +74,9 @@ fn record_from_other_cluster_id_is_rejected() {
         let page = pages(cluster.nodes[NEW].swim().view().own_page());
         cluster.send(page);
         cluster.advance(Duration::from_secs(1));
-        assert_eq!(cluster.nodes[VICTIM].local.is_stopped(), should_stop);
+        assert_eq!(
+            cluster.nodes[VICTIM].context.local.is_stopped(),
+            should_stop
+        );
     }
 }

@@ -61,13 +61,16 @@ fn dead_member_rejoins_after_revert() {
 #[test]
 fn renewal_and_replayed_record_keep_generation() {
     let mut cluster = AttackCluster::new(Security::Tls);
-    let generation = cluster.nodes[ATTACKER].local.generation();
+    let generation = cluster.nodes[ATTACKER].context.local.generation();
     let before = own_entry(&cluster, ATTACKER);
     renew(&mut cluster);
     let link = cluster.member_link();
     send_pages(&mut cluster.nodes[VICTIM].context, link, vec![before]);
     cluster.advance(SECOND);
-    assert_eq!(cluster.nodes[ATTACKER].local.generation(), generation);
+    assert_eq!(
+        cluster.nodes[ATTACKER].context.local.generation(),
+        generation
+    );
     assert!(is_attacker_live(&cluster));
 }
 

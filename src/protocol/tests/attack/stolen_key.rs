@@ -87,7 +87,7 @@ fn is_owner_back(cluster: &AttackCluster) -> bool {
         let member = cluster.nodes[*n].member(&stolen_id());
         member.map(Member::version) == Some(owner.local().version())
     };
-    owner.local.is_running() && [VICTIM, JOINER].iter().all(sees_owner)
+    owner.context.local.is_running() && [VICTIM, JOINER].iter().all(sees_owner)
 }
 
 fn assert_owner_returns(security: Security, steps: &[Step]) {
@@ -98,7 +98,7 @@ fn assert_owner_returns(security: Security, steps: &[Step]) {
     // While its contact point trusts a running thief, the owner is rightly refused as a duplicate.
     let position = |step| steps.iter().position(|it| *it == step);
     let was_early = position(Step::StartOwner) < position(Step::RevokeOn(VICTIM));
-    if was_early && cluster.nodes[OWNER].local.is_stopped() {
+    if was_early && cluster.nodes[OWNER].context.local.is_stopped() {
         perform(&mut cluster, Step::StartOwner);
     }
     // Give up before the thief's tombstone expires.
