@@ -1,9 +1,9 @@
 //! Lets a node that is alone, or nearly so, find out quickly.
 //!
 //! Such a node would take minutes to suspect a large cluster. A failed probe therefore starts a
-//! *roll call*, during which a member also counts as silent unless it has acked since that probe
-//! began. A handful of answers end the call. A slow node takes any message as an answer, so its call
-//! is usually over before it has pinged anyone.
+//! *roll call*, during which a member also counts as silent unless it has answered since that
+//! probe began. A handful of answers end the call. Any message is an answer unless the node has reason
+//! to doubt that it can send, so a slow node's call is usually over before it has pinged anyone.
 
 use rand::seq::IteratorRandom;
 
