@@ -148,6 +148,10 @@ fn node_supersedes_forged_records_of_itself() {
         addr: "10.9.9.9:1".parse().unwrap(),
         ..record("me", 1, 5)
     };
+    let successor = MemberRecord {
+        addr: forged.addr,
+        ..record("me", 3, 0)
+    };
     let table = [
         (record("me", 1, 5), (1, 5), None),
         (record("me", 1, 4), (1, 5), None),
@@ -156,7 +160,7 @@ fn node_supersedes_forged_records_of_itself() {
         (left("me", 1, 5), (1, 6), None),
         (forged, (1, 6), None),
         (record("me", 1, MAX), (1, 5), Some(1)),
-        (record("me", 3, 0), (1, 5), Some(3)),
+        (successor, (1, 5), Some(3)),
     ];
     for (theirs, after, generation) in table {
         let mut swim = Swim::new(START, SwimConfig::lan(), record("me", 1, 5), 7);
