@@ -142,7 +142,7 @@ expect: {only_invariants: true}
 
 #[ignore = "slow; run by `.ci/run book`"]
 #[test]
-fn browser_report_names_active_faults_and_keeps_those_of_a_node() {
+fn browser_report_shows_relevant_faults() {
     let Some(page) = BrowserPage::open() else {
         return;
     };
