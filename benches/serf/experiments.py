@@ -10,7 +10,7 @@ import time
 from statistics import mean
 
 from cluster import CONTACT
-from cold_start import POLL_SECONDS
+from loopback import POLL_SECONDS
 from programs import Change
 
 # Phalanx keeps opening idle connections after its views are complete, and that is part of its startup cost.

@@ -9,13 +9,14 @@ from network import run
 class Change(Enum):
     JOINED = auto()
     DIED = auto()
+    LEFT = auto()
     UPDATED = auto()
 
 
 class Phalanx:
     name = "Phalanx"
-    log_line = re.compile(r"member (joined|died|metadata changed) member=(\d+)")
-    changes = {"joined": Change.JOINED, "died": Change.DIED, "metadata changed": Change.UPDATED}
+    log_line = re.compile(r"member (joined|died|left|metadata changed) member=(\d+)")
+    changes = {"joined": Change.JOINED, "died": Change.DIED, "left": Change.LEFT, "metadata changed": Change.UPDATED}
 
     def __init__(self, binary, size, certificates):
         self.binary = binary
@@ -31,7 +32,7 @@ class Phalanx:
     def loopback_command(self, member, address, contacts):
         """Starts a node that shares its host with the others, and may start before its contact points."""
         join = [f"--join={contact}:26502" for contact in contacts]
-        return [*self.start_command(member, address, None), "--management-port=0", "--log-level=info", *join]
+        return [*self.start_command(member, address, None), f"--management-port={management_port(member)}", *join]
 
     def environment(self, member):
         return {
@@ -45,12 +46,20 @@ class Phalanx:
     def metadata_command(self, key, value):
         return [self.binary, "metadata", "set", key, value]
 
+    def loopback_metadata_command(self, member, _address, key, value):
+        return [*self.metadata_command(key, value), f"--admin=:{management_port(member)}"]
+
+
+def management_port(member):
+    """Returns a port below both the cluster's and those that the kernel assigns."""
+    return 10000 + member
+
 
 class Serf:
     name = "Serf"
     # Serf logs these lines as its view changes. Its event handlers and RPC streams would add a coalescing delay.
-    log_line = re.compile(r"serf: EventMember(Join|Failed|Update): (\d+)")
-    changes = {"Join": Change.JOINED, "Failed": Change.DIED, "Update": Change.UPDATED}
+    log_line = re.compile(r"serf: EventMember(Join|Failed|Leave|Update): (\d+)")
+    changes = {"Join": Change.JOINED, "Failed": Change.DIED, "Leave": Change.LEFT, "Update": Change.UPDATED}
 
     def __init__(self, package, directory):
         run("dpkg-deb", "--extract", package, directory)
@@ -71,3 +80,6 @@ class Serf:
 
     def metadata_command(self, key, value):
         return [self.binary, "tags", "-set", f"{key}={value}"]
+
+    def loopback_metadata_command(self, _member, address, key, value):
+        return [*self.metadata_command(key, value), f"-rpc-addr={address}:7373"]

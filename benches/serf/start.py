@@ -20,7 +20,8 @@ import time
 from collections import deque
 from pathlib import Path
 
-from cold_start import POLL_SECONDS, ColdStart
+from cold_start import ColdStart
+from loopback import POLL_SECONDS
 from network import BenchmarkError
 from programs import Phalanx
 from sandbox import isolate

@@ -1,0 +1,223 @@
+#!/usr/bin/env python3
+"""Measures what everyday changes cost a settled cluster of real nodes, for Phalanx with TLS and for Serf.
+
+    cargo build --profile dist --package phalanx-cli
+    sudo benches/serf/churn.py target/dist/phalanx --serf target/serf.deb --nodes 50 200 400
+    sudo benches/serf/churn.py target/dist/phalanx --nodes 1000 --pace 0.6 --changes kill
+
+Requires root and iproute2, and the machine should be otherwise idle. See docs/explanation/measured-results.md for where
+to get Serf's package. Exits with 1 if a node exits or a change doesn't reach every node.
+
+Each cluster grows one node at a time, and the programs take turns. Costs are the whole cluster's, including the node
+that joins or leaves, less what idling would have cost and divided by the number of nodes.
+"""
+
+import argparse
+import random
+import shutil
+import signal
+import statistics
+import subprocess
+import sys
+import tempfile
+import time
+from collections.abc import Callable
+from pathlib import Path
+from typing import NamedTuple
+
+from cluster import cpu_seconds
+from loopback import LoopbackCluster, address
+from network import BenchmarkError, run
+from programs import Change, Phalanx, Serf
+from sandbox import isolate
+
+CHANGES = ["join", "leave", "metadata", "deploy", "kill"]
+# A change keeps being gossiped after everyone knows of it, so its cost is counted for this much longer.
+AFTERMATH_SECONDS = 4
+SETTLE_SECONDS = 15
+IDLE_SECONDS = 30
+TIMEOUT = 180
+# Reading every log takes longer in a larger cluster, so polls are spaced out to keep the observer's load constant.
+POLL_SECONDS_PER_NODE = 0.0001
+
+
+class Cost(NamedTuple):
+    """A duration, and what was used per node. Dials are TCP connection attempts."""
+
+    seconds: float
+    dials: float
+    traffic_kb: float
+    cpu_ms: float
+
+    def minus(self, other: "Cost", times: float = 1) -> "Cost":
+        return Cost(*(ours - theirs * times for ours, theirs in zip(self, other, strict=True)))
+
+
+class ChangingCluster(LoopbackCluster):
+    """A cluster that changes one node at a time. Each change returns once every node knows of it."""
+
+    def __init__(self, program: Phalanx | Serf, logs: Path, size: int, pace: float) -> None:
+        super().__init__(program, logs)
+        self.size = size
+        self.pace = pace
+        self._random = random.Random(size)
+        # These aren't reaped until the end, so that their CPU clocks can still be read.
+        self._stopped: list[subprocess.Popen[bytes]] = []
+
+    def grow(self) -> None:
+        self.start(0, [])
+        self.idle(1)
+        self._repeat(self.size - 1, self._start_next)
+
+    def join(self) -> None:
+        self._start_next()
+        self._wait_until(self.has_converged)
+
+    def leave(self) -> None:
+        self._stop(self._pick())
+        self._wait_until(self.has_converged)
+
+    def metadata(self) -> None:
+        member = self._pick()
+        observers = self.reports[Change.UPDATED, member] = {member}
+        run(*self.enter, *self.program.loopback_metadata_command(member, address(member), "at", str(time.time())))
+        self._wait_until(lambda: observers >= self.processes.keys())
+
+    def deploy(self) -> None:
+        """Replaces every node, oldest first."""
+
+        def replace_oldest() -> None:
+            self._stop(next(iter(self.processes)))
+            self._start_next()
+
+        self._repeat(self.size, replace_oldest)
+
+    def kill_one(self) -> None:
+        self._stop(self._pick(), signal.SIGKILL)
+        self._wait_until(self.has_converged)
+
+    def idle(self, seconds: float) -> None:
+        deadline = time.monotonic() + seconds
+        while (remaining := deadline - time.monotonic()) > 0:
+            time.sleep(min(remaining, 1))
+            self.poll()
+
+    def close(self) -> None:
+        for process in self._stopped:
+            process.kill()
+            process.wait()
+        super().close()
+
+    def usage(self) -> Cost:
+        """Returns the totals since the cluster started."""
+        cpu = sum(cpu_seconds(process.pid) for process in [*self.processes.values(), *self._stopped])
+        totals = self.tcp_counters()["ActiveOpens"], self.sent_bytes() / 1000, cpu * 1000
+        return Cost(time.monotonic(), *(total / self.size for total in totals))
+
+    def _start_next(self) -> None:
+        # The oldest nodes are about to be replaced, and the newest may still be joining.
+        running = list(self.processes)
+        self.start(len(self.views), [running[self._random.randint(len(running) // 4, len(running) * 3 // 4)]])
+
+    def _stop(self, member: int, how: signal.Signals = signal.SIGINT) -> None:
+        """Stops a node. Both programs leave gracefully on SIGINT."""
+        process = self.processes.pop(member)
+        process.send_signal(how)
+        self._stopped.append(process)
+
+    def _pick(self) -> int:
+        return self._random.choice(list(self.processes))
+
+    def _repeat(self, count: int, step: Callable[[], None]) -> None:
+        started = time.monotonic()
+        for number in range(count):
+            self.idle(started + number * self.pace - time.monotonic())
+            step()
+        self._wait_until(self.has_converged)
+
+    def _wait_until(self, condition: Callable[[], bool]) -> None:
+        deadline = time.monotonic() + TIMEOUT
+        while not condition():
+            if time.monotonic() > deadline:
+                raise BenchmarkError(
+                    f"a change didn't reach every {self.program.name} node within {TIMEOUT} s "
+                    f"({self.complete_views()} views are complete); see the logs in {self.logs}"
+                )
+            time.sleep(POLL_SECONDS_PER_NODE * self.size)
+            self.poll()
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("binary", type=Path, help="optimised build of phalanx")
+    parser.add_argument("--serf", type=Path, metavar="PACKAGE", help="Debian's serf package, to compare with")
+    parser.add_argument("--nodes", type=int, nargs="+", default=[50], help="cluster sizes (default: 50)")
+    parser.add_argument("--pace", type=float, default=0.3, help="seconds between starts (default: 0.3)")
+    parser.add_argument("--samples", type=int, default=5, help="repeats of each change but a deploy (default: 5)")
+    parser.add_argument("--changes", choices=CHANGES, nargs="+", default=CHANGES[:-1], help="(default: all but kill)")
+    args = parser.parse_args()
+    if args.samples < 1 or min(args.nodes) < 2 * args.samples + 2:
+        parser.error("--samples must be at least 1, and --nodes more than twice that")
+    binary = args.binary.resolve()
+    if not shutil.which(binary):
+        raise BenchmarkError(f"{binary} is not an executable; see --help for how to build it")
+    isolate()
+
+    # The directory is left behind after a failure, because it holds the logs.
+    directory = Path(tempfile.mkdtemp(prefix="phalanx-churn-"))
+    programs: list[Phalanx | Serf] = [Phalanx(binary, 2 * max(args.nodes) + args.samples, directory / "certs")]
+    if args.serf:
+        programs.append(Serf(args.serf, directory / "serf"))
+    print("| nodes | program | change | known to all | dials | traffic | CPU time | false deaths |")
+    print("|--:|---|---|--:|--:|--:|--:|--:|", flush=True)
+    for size in args.nodes:
+        for program in programs:
+            cluster = ChangingCluster(program, directory / f"{program.name}-{size}", size, args.pace)
+            try:
+                measure(cluster, args.changes, args.samples)
+            finally:
+                cluster.close()
+    shutil.rmtree(directory)
+
+
+def measure(cluster: ChangingCluster, changes: list[str], samples: int) -> None:
+    started = time.monotonic()
+    cluster.grow()
+    print_row(cluster, "growing, with idling", [cluster.usage().minus(Cost(started, 0, 0, 0))])
+    cluster.idle(SETTLE_SECONDS)
+    before = cluster.usage()
+    cluster.idle(IDLE_SECONDS)
+    idle = cluster.usage().minus(before)
+    print_row(cluster, "idling", [idle])
+
+    def cost_of(change: Callable[[], None]) -> Cost:
+        before = cluster.usage()
+        change()
+        known_after = time.monotonic() - before.seconds
+        cluster.idle(AFTERMATH_SECONDS)
+        cost = cluster.usage().minus(before)
+        return cost.minus(idle, cost.seconds / idle.seconds)._replace(seconds=known_after)
+
+    steps = [cluster.join, cluster.leave, cluster.metadata, cluster.deploy, cluster.kill_one]
+    for name, step in zip(CHANGES, steps, strict=True):
+        if name in changes:
+            print_row(cluster, name, [cost_of(step) for _ in range(1 if name == "deploy" else samples)])
+
+
+def print_row(cluster: ChangingCluster, change: str, costs: list[Cost]) -> None:
+    """Prints the medians, and the false deaths since the previous row."""
+    cost = Cost(*map(statistics.median, zip(*costs, strict=True)))
+    slowest = f" (up to {max(it.seconds for it in costs):.2f})" if len(costs) > 1 else ""
+    print(
+        f"| {cluster.size} | {cluster.program.name} | {change} | {cost.seconds:.2f} s{slowest} | {cost.dials:.2f} "
+        f"| {cost.traffic_kb:.1f} kB | {cost.cpu_ms:.1f} ms | {cluster.false_deaths()} |",
+        flush=True,
+    )
+    cluster.false_verdicts.clear()
+
+
+if __name__ == "__main__":
+    try:
+        main()
+    except BenchmarkError as error:
+        sys.exit(f"error: {error}")
