@@ -9,7 +9,8 @@ Requires root and iproute2, and the machine should be otherwise idle. See docs/e
 to get Serf's package. Exits with 1 if a node exits or a change doesn't reach every node.
 
 Each cluster grows one node at a time, and the programs take turns. Costs are the whole cluster's, including the node
-that joins or leaves, less what idling would have cost and divided by the number of nodes.
+that joins or leaves, less what idling would have cost and divided by the number of nodes. They are counted until the
+cluster has stopped opening connections, which can take a new Phalanx node a minute.
 """
 
 import argparse
@@ -32,9 +33,8 @@ from programs import Change, Phalanx, Serf
 from sandbox import isolate
 
 CHANGES = ["join", "leave", "metadata", "deploy", "kill"]
-# A change keeps being gossiped after everyone knows of it, so its cost is counted for this much longer.
-AFTERMATH_SECONDS = 4
-SETTLE_SECONDS = 15
+# A change keeps being gossiped for up to this long after everyone knows of it.
+AFTERMATH_SECONDS = 3
 IDLE_SECONDS = 30
 TIMEOUT = 180
 # Reading every log takes longer in a larger cluster, so polls are spaced out to keep the observer's load constant.
@@ -102,6 +102,12 @@ class ChangingCluster(LoopbackCluster):
             time.sleep(min(remaining, 1))
             self.poll()
 
+    def settle(self) -> None:
+        """Waits until the number of open connections stops growing."""
+        connections = -1
+        while connections < (connections := self.tcp_counters()["CurrEstab"]):
+            self.idle(AFTERMATH_SECONDS)
+
     def close(self) -> None:
         for process in self._stopped:
             process.kill()
@@ -168,7 +174,7 @@ def main() -> None:
     programs: list[Phalanx | Serf] = [Phalanx(binary, 2 * max(args.nodes) + args.samples, directory / "certs")]
     if args.serf:
         programs.append(Serf(args.serf, directory / "serf"))
-    print("| nodes | program | change | known to all | dials | traffic | CPU time | false deaths |")
+    print("| nodes | program | change | time | dials | traffic | CPU time | false deaths |")
     print("|--:|---|---|--:|--:|--:|--:|--:|", flush=True)
     for size in args.nodes:
         for program in programs:
@@ -183,34 +189,38 @@ def main() -> None:
 def measure(cluster: ChangingCluster, changes: list[str], samples: int) -> None:
     started = time.monotonic()
     cluster.grow()
-    print_row(cluster, "growing, with idling", [cluster.usage().minus(Cost(started, 0, 0, 0))])
-    cluster.idle(SETTLE_SECONDS)
+    growth = cluster.usage().minus(Cost(started, 0, 0, 0))
+    print_row(cluster, "growing, with idling", [growth.seconds], growth)
+    cluster.settle()
     before = cluster.usage()
     cluster.idle(IDLE_SECONDS)
     idle = cluster.usage().minus(before)
-    print_row(cluster, "idling", [idle])
+    print_row(cluster, "idling", [idle.seconds], idle)
 
-    def cost_of(change: Callable[[], None]) -> Cost:
-        before = cluster.usage()
+    def time_to_spread(change: Callable[[], None]) -> float:
+        started = time.monotonic()
         change()
-        known_after = time.monotonic() - before.seconds
+        seconds = time.monotonic() - started
         cluster.idle(AFTERMATH_SECONDS)
-        cost = cluster.usage().minus(before)
-        return cost.minus(idle, cost.seconds / idle.seconds)._replace(seconds=known_after)
+        return seconds
 
     steps = [cluster.join, cluster.leave, cluster.metadata, cluster.deploy, cluster.kill_one]
     for name, step in zip(CHANGES, steps, strict=True):
         if name in changes:
-            print_row(cluster, name, [cost_of(step) for _ in range(1 if name == "deploy" else samples)])
+            before = cluster.usage()
+            times = [time_to_spread(step) for _ in range(1 if name == "deploy" else samples)]
+            cluster.settle()
+            total = cluster.usage().minus(before)
+            extra = total.minus(idle, total.seconds / idle.seconds)
+            print_row(cluster, name, times, Cost(*(it / len(times) for it in extra)))
 
 
-def print_row(cluster: ChangingCluster, change: str, costs: list[Cost]) -> None:
-    """Prints the medians, and the false deaths since the previous row."""
-    cost = Cost(*map(statistics.median, zip(*costs, strict=True)))
-    slowest = f" (up to {max(it.seconds for it in costs):.2f})" if len(costs) > 1 else ""
+def print_row(cluster: ChangingCluster, change: str, times: list[float], cost: Cost) -> None:
+    """Prints the median time, the cost, and the false deaths since the previous row."""
+    spread = f" ({min(times):.2f}–{max(times):.2f})" if len(times) > 1 else ""
     print(
-        f"| {cluster.size} | {cluster.program.name} | {change} | {cost.seconds:.2f} s{slowest} | {cost.dials:.2f} "
-        f"| {cost.traffic_kb:.1f} kB | {cost.cpu_ms:.1f} ms | {cluster.false_deaths()} |",
+        f"| {cluster.size} | {cluster.program.name} | {change} | {statistics.median(times):.2f} s{spread} "
+        f"| {cost.dials:.2f} | {cost.traffic_kb:.1f} kB | {cost.cpu_ms:.1f} ms | {cluster.false_deaths()} |",
         flush=True,
     )
     cluster.false_verdicts.clear()
