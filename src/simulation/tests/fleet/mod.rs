@@ -17,10 +17,12 @@ mod workers;
 
 use std::time::Duration;
 
+use crate::FaultEffect;
 use crate::model::rng::SimRng;
 use crate::tests::secs;
-use episodes::WORKERS_MAX;
+use episodes::{NOTICE_TIME, RECOVERY_TIME, WORKERS_MAX};
 use phalanx_gossip::wire::standing::Standing;
+use phalanx_protocol::Reachability::CutOff;
 use phalanx_test_support::{quick_or_full, seeds};
 use workers::{Fleet, Setup, Stop, Verdict};
 
@@ -123,6 +125,31 @@ fn time_to_excuse_does_not_grow_with_fleet() {
 }
 
 #[test]
+fn workers_started_during_absence_are_expected() -> Verdict {
+    let mut fleet = started(1, Setup::of(5));
+    let absent = fleet.draw(2);
+    let contacts = fleet.workers.clone();
+    let joiners: Vec<_> = (0..10).map(|_| fleet.add_worker(&contacts)).collect();
+    fleet.away.clone_from(&absent);
+    fleet.workers.extend(&joiners);
+    let cut = fleet.cut(FaultEffect::Cut);
+    for node in joiners {
+        fleet.network.start(node);
+    }
+    fleet.run_for(secs(40))?;
+    fleet.network.remove_rule(cut);
+    fleet.rejoin_within(RECOVERY_TIME)?;
+    fleet.run_for(secs(2))?;
+
+    // This side has most of the workers that the absent ones knew before.
+    fleet.away = [&absent, &contacts[..2]].concat();
+    fleet.workers.retain(|node| !fleet.away.contains(node));
+    fleet.cut(FaultEffect::Cut);
+    fleet.expect_within(NOTICE_TIME, &absent, CutOff)?;
+    fleet.expect_minority_stopped(secs(30))
+}
+
+#[test]
 fn earlier_kills_do_not_hide_rejecting_firewall() {
     check(Setup::of(64), Fleet::reject_after_kills);
 }
@@ -169,4 +196,16 @@ fn minority_stays_cut_off_through_churn() {
 #[ignore = "slow without --release"]
 fn old_answers_do_not_end_roll_call() {
     assert_eq!(run_history(201_292), Ok(()));
+}
+
+/// A worker acked a ping just after distrusting half the fleet, and still claimed to be settled.
+#[test]
+fn fresh_deaths_are_not_reported_as_excused() {
+    assert_eq!(run_history(207_543), Ok(()));
+}
+
+/// A lone survivor needed all four replacements to answer, and waited for them to probe it.
+#[test]
+fn survivor_pings_its_replacements() {
+    assert_eq!(run_history(210_222), Ok(()));
 }
