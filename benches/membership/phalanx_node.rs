@@ -13,13 +13,12 @@ use phalanx_gossip::member::{
     Generation, Incarnation, Lifecycle, MemberId, MemberRecord, MetadataVersion, ProtocolRange,
     Role,
 };
-use phalanx_gossip::swim;
 use phalanx_gossip::wire::datagram::{self, DatagramHeader};
 use phalanx_gossip::wire::hash::cluster_hash;
 use phalanx_gossip::wire::message::{GossipBody, GossipMessage, encode_message};
 use phalanx_gossip::wire::update::encode_record;
 use phalanx_protocol::crypto::GossipKeyPair;
-use phalanx_protocol::{Membership, MembershipOutput, MembershipTimer, NextWakeup};
+use phalanx_protocol::{Membership, MembershipOutput};
 use phalanx_simulation::{Network, NetworkOptions, plain_options};
 
 use super::rounds::time;
@@ -29,7 +28,7 @@ use super::workload::{DATAGRAM_LEN_MAX, GossipWorkload, addr};
 pub(crate) struct PhalanxNode {
     membership: Membership,
     now: Timestamp,
-    wakeup: Option<NextWakeup>,
+    wakeup: Option<Timestamp>,
     outbox: Vec<(SocketAddr, Vec<u8>)>,
 }
 
@@ -69,17 +68,8 @@ impl PhalanxNode {
 
     /// Advances time until there are no updates left to send.
     pub(crate) fn drain_backlog(&mut self) {
-        let is_gossip = |timer| timer == MembershipTimer::Swim(swim::SwimTimer::Gossip);
-        let mut quiet = 0;
-        // Several dial timers can fire in a row between two gossip ticks.
-        while quiet < 8 || self.membership.stats().updates_queued > 0 {
-            let wakeup = self.wakeup.expect("a probe should be scheduled");
-            quiet = if is_gossip(wakeup.timer) {
-                0
-            } else {
-                quiet + 1
-            };
-            self.tick(wakeup.at);
+        while self.membership.stats().updates_queued > 0 {
+            self.tick(self.wakeup.expect("a probe should be scheduled"));
             self.ack_pings();
         }
     }
@@ -96,9 +86,8 @@ impl PhalanxNode {
                 "the update backlog should last for {count} ticks"
             );
             let wakeup = self.wakeup.expect("a probe should be scheduled");
-            let elapsed = time(1, |_| self.tick(wakeup.at));
-            let is_gossip = wakeup.timer == MembershipTimer::Swim(swim::SwimTimer::Gossip);
-            if is_gossip && self.outbox.len() == GossipWorkload::FAN_OUT {
+            let elapsed = time(1, |_| self.tick(wakeup));
+            if self.outbox.len() == GossipWorkload::FAN_OUT && self.has_sent_only_gossip() {
                 sum += elapsed;
                 timed += 1;
             }
@@ -115,6 +104,14 @@ impl PhalanxNode {
     /// Drops the sent datagrams and returns how many there were.
     pub(crate) fn drop_sent(&mut self) -> usize {
         self.outbox.drain(..).count()
+    }
+
+    fn has_sent_only_gossip(&self) -> bool {
+        self.outbox.iter().all(|(_, payload)| {
+            let sent = datagram::parse(payload).expect("the datagram should parse");
+            let body = GossipBody::decode(sent.body).expect("the body should decode");
+            matches!(body.message, GossipMessage::Gossip)
+        })
     }
 
     fn tick(&mut self, at: Timestamp) {

@@ -121,9 +121,9 @@ pub enum MembershipOutput {
         /// The claims and signature to verify.
         signed_identity: SignedIdentity,
     },
-    /// There are no more outputs. If a wakeup is given, call [`crate::Membership::handle_timeout`]
-    /// at that time.
-    Wait(Option<NextWakeup>),
+    /// There are no more outputs. If a time is given, call [`crate::Membership::handle_timeout`]
+    /// then.
+    Wait(Option<Timestamp>),
 }
 
 /// Outputs that the driver has yet to poll.
@@ -139,35 +139,6 @@ pub enum TransportChoice {
     QuicOrTcp(Option<u16>),
     /// TCP only.
     Tcp,
-}
-
-/// When and why the state machine next needs to be woken.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct NextWakeup {
-    /// The time at which to call `handle_timeout`.
-    pub at: Timestamp,
-    /// Which timer is due, for logging and tests.
-    pub timer: MembershipTimer,
-}
-
-/// Identifies the timer behind a wakeup.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum MembershipTimer {
-    /// A dial, handshake or pending join will time out.
-    Admission,
-    /// It's time to try the contact points again.
-    Bootstrap,
-    /// It's time to look for members on the other side of a partition.
-    Healing,
-    /// The node will stop waiting for members to acknowledge its leave.
-    Leave,
-    /// A sync or request will stall or time out, or a quorum probe is due.
-    Links,
-    /// A failure detection, gossip or tombstone timer will fire.
-    Swim(phalanx_gossip::swim::SwimTimer),
-    /// A certificate will expire or need to be re-verified.
-    Trust,
 }
 
 /// The result of a connectivity check for one pair of members.

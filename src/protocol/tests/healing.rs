@@ -70,7 +70,7 @@ fn busy_contact_point_does_not_cancel_backoff() {
     while node.context.now < NOW + Duration::from_secs(30) {
         let due = dials(&mut node);
         if due.is_empty() {
-            node.handle_timeout(node.wakeup.unwrap().at);
+            node.handle_timeout(node.wakeup.unwrap());
         }
         for (to, link) in due {
             let code = if to == busy {

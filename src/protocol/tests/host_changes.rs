@@ -33,8 +33,8 @@ fn run(node: &mut Membership, duration: Duration, hosts: &[u8]) -> Vec<u8> {
             MembershipOutput::Open { addr: to, .. } => {
                 dialed.extend((1..=9).find(|host| addr(*host) == to))
             }
-            MembershipOutput::Wait(Some(wakeup)) if wakeup.at <= end => {
-                node.handle_timeout(wakeup.at.max(node.context.now));
+            MembershipOutput::Wait(Some(wakeup)) if wakeup <= end => {
+                node.handle_timeout(wakeup.max(node.context.now));
             }
             MembershipOutput::Wait(_) => {
                 node.context.now = end;

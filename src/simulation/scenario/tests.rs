@@ -303,7 +303,7 @@ fn degrade_health_near_end(
     if core.swim().prober().awareness() > 0 {
         return Some(MembershipOutput::Wait(None));
     }
-    let late = wakeup.at + Duration::from_secs(1);
+    let late = *wakeup + Duration::from_secs(1);
     let noise = core.handle_datagram(late, b"noise");
     assert!(noise.is_err());
     None
