@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use zeroize::Zeroizing;
 
 use super::IssueError;
-use crate::load::input::FILE_LEN_MAX;
+use crate::load::FILE_LEN_MAX;
 
 /// A set of new files to be written together.
 #[derive(Default)]

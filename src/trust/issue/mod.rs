@@ -27,8 +27,8 @@ pub use key::NodeKey;
 pub use node_request::NodeCertRequest;
 pub use signing_request::SigningRequest;
 
+use crate::load::FILE_LEN_MAX;
 use crate::load::error::CertLoadError;
-use crate::load::input::FILE_LEN_MAX;
 use crate::verify::error::{NotCaReason, VerifyError};
 
 /// Error returned when a certificate can't be issued or written. No files are left behind.

@@ -8,6 +8,7 @@ use phalanx_common::{EncodingError, decode_text, escape_line, read_limited};
 use rustls::pki_types::CertificateDer;
 use zeroize::Zeroizing;
 
+use super::FILE_LEN_MAX;
 use super::decrypt;
 use super::error::{CertLoadError, CertLoadErrorKind, CertSource};
 use super::format;
@@ -243,8 +244,6 @@ const fn mode(_: &Metadata) -> Option<u32> {
     None
 }
 
-/// The maximum file size. For comparison, a typical system root bundle is about 250 kB.
-pub(crate) const FILE_LEN_MAX: u64 = 8 << 20;
 /// How many layers of base64 are decoded. Kubernetes encodes values that the user may have encoded
 /// already.
 const ENCODED_TIMES_MAX: usize = 2;

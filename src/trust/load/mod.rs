@@ -14,3 +14,6 @@ pub(crate) mod password;
 pub(crate) mod secret;
 #[cfg(feature = "system-roots")]
 pub(crate) mod system_store;
+
+/// The maximum file size. For comparison, a typical system root bundle is about 250 kB.
+pub(crate) const FILE_LEN_MAX: u64 = 8 << 20;

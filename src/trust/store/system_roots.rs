@@ -15,9 +15,8 @@ use crate::load::input::LoadedPem;
 #[cfg(feature = "system-roots")]
 use crate::load::system_store;
 use crate::verify::anchor_origin::AnchorOrigin;
-use crate::verify::truststore::{
-    TrustedCertificate, Truststore, check_anchor_ca, check_v3_ca, is_self_signed,
-};
+use crate::verify::ca::{check_anchor_ca, check_v3_ca, is_self_signed};
+use crate::verify::truststore::{TrustedCertificate, Truststore};
 use crate::x509::certificate::ParsedCertificate;
 use crate::x509::signature;
 use phalanx_common::Timestamp;

@@ -178,7 +178,7 @@ fn append_never_produces_unloadable_file() {
     let node = RevocationFixture::new();
     let file = node.directory.path().join("revoked");
     let entry = key_of(&node.issue()).to_string();
-    let almost_full = "#".repeat(load::input::FILE_LEN_MAX as usize - entry.len());
+    let almost_full = "#".repeat(load::FILE_LEN_MAX as usize - entry.len());
     let key = node.cluster.own_key.pem();
     for (text, reason) in [(almost_full, "revocations-full"), (key, "bad-revocation")] {
         fs::write(&file, &text).unwrap();

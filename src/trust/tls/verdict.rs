@@ -5,10 +5,11 @@ use std::sync::{Arc, OnceLock};
 use rustls::pki_types::CertificateDer;
 use rustls::{AlertDescription, CertificateError};
 
+use crate::verify::ca::check_v3_ca;
 use crate::verify::error::VerifyError;
 use crate::verify::identity::PeerClaims;
 use crate::verify::path::verify;
-use crate::verify::truststore::{Truststore, check_v3_ca};
+use crate::verify::truststore::Truststore;
 use crate::x509::certificate::ParsedCertificate;
 use crate::x509::peer_role::PeerRole;
 use phalanx_common::Timestamp;

@@ -7,8 +7,8 @@
 use std::collections::BTreeSet;
 use std::sync::OnceLock;
 
+use super::ca::{check_anchor_ca, is_self_signed};
 use super::issuers::Issuers;
-use super::truststore::{check_anchor_ca, is_self_signed};
 use crate::x509::certificate::ParsedCertificate;
 use crate::x509::name_constraints::NameConstraints;
 use phalanx_common::Timestamp;

@@ -4,10 +4,10 @@
 //! often comes from the wrong one. To find the culprit, we follow the signatures up from the leaf
 //! and report the first problem along the way.
 
+use super::ca::{check_v3_ca, is_self_signed};
 use super::error::{Feature, NotCaReason, VerifyError, unsupported};
 use super::exceptions;
 use super::path::{INTERMEDIATES_MAX, PathVerifier, check_dates};
-use super::truststore::{check_v3_ca, is_self_signed};
 use crate::x509::certificate::{CertVersion, CertificateError, ParsedCertificate};
 use crate::x509::name_constraints::NameConstraints;
 use crate::x509::signature::{self, SignatureError};

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use super::truststore::check_anchor_ca;
+use super::ca::check_anchor_ca;
 use crate::x509::certificate::ParsedCertificate;
 use crate::x509::distinguished_name::DistinguishedName;
 use crate::x509::signature::{SignatureError, unusable_key, verify_issued};

@@ -1,6 +1,7 @@
 //! Peer certificate verification: trust anchors, path validation, revocation and identity rules.
 
 pub(crate) mod anchor_origin;
+pub(crate) mod ca;
 pub(crate) mod constraints;
 mod diagnosis;
 pub(crate) mod error;

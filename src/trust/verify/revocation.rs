@@ -23,8 +23,9 @@ use std::path::{self, Path, PathBuf};
 use phalanx_common::trim_line;
 
 use super::error::VerifyError;
+use crate::load::FILE_LEN_MAX;
 use crate::load::error::{CertLoadError, CertLoadErrorKind, CertSource};
-use crate::load::input::{FILE_LEN_MAX, LoadedPem};
+use crate::load::input::LoadedPem;
 use crate::x509::certificate::ParsedCertificate;
 use crate::x509::fingerprint::Fingerprint;
 

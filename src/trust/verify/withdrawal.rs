@@ -8,10 +8,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::ca::{check_anchor_ca, is_self_signed};
 use super::error::VerifyError;
 use super::issuers::Issuers;
 use super::revocation::RevocationList;
-use super::truststore::{check_anchor_ca, is_self_signed};
 use crate::x509::certificate::ParsedCertificate;
 use crate::x509::distinguished_name::{DistinguishedName, reachable};
 use crate::x509::fingerprint::Fingerprint;

@@ -33,7 +33,7 @@ const LIMITS: &[(&str, &str, &str)] = &[
     ("**Credentials**", "", ""),
     ("token", "protocol/crypto/token.rs", "{TOKEN_LEN_MAX bytes}"),
     ("token file", "node/security/token.rs", "{FILE_LEN_MAX bytes}"),
-    ("certificate, key, key store, password or revocation file", "trust/load/input.rs", "{FILE_LEN_MAX bytes}"),
+    ("certificate, key, key store, password or revocation file", "trust/load/mod.rs", "{FILE_LEN_MAX bytes}"),
     ("a node's certificate chain", "trust/store/node_credentials.rs", "{PRESENTED_MAX} certificates and {CHAIN_BYTES_MAX bytes} as DER, or 1 KiB less with an RSA key over 4096 bits"),
     ("unlisted intermediate CAs between a certificate and the first CA in a node's files", "trust/verify/path.rs", "{INTERMEDIATES_MAX}"),
     ("a compiled `peerIdentity` pattern", "trust/verify/identity.rs", "{PATTERN_LEN_MAX bytes}"),
