@@ -3,7 +3,6 @@
 use std::num::NonZeroUsize;
 use std::time::Duration;
 
-use super::state::suspicion::{CONFIRMATIONS_MAX, SuspicionTimeout};
 use crate::member::MEMBER_ID_LEN_MAX;
 use crate::wire::datagram;
 use crate::wire::update::RECORD_LEN_MAX;
@@ -12,6 +11,13 @@ use crate::wire::update::RECORD_LEN_MAX;
 ///
 /// This leaves room for two maximum-length member ids, a message and one signed record.
 pub const DATAGRAM_LEN_MIN: usize = 576;
+
+/// Maximum cluster size at which broadcasts are sent directly to every member.
+pub const BROADCAST_MEMBERS_MAX: usize = 64;
+/// Number of members that receive a broadcast in clusters too large to send it to everyone.
+pub const BROADCAST_FANOUT: usize = 8;
+/// Maximum number of confirmations that can count towards a suspicion.
+pub const CONFIRMATIONS_MAX: u32 = 8;
 
 /// The maximum probe interval and timeout, which keeps their multiples from overflowing.
 const PROBE_DURATION_MAX: Duration = Duration::from_hours(24);
@@ -242,14 +248,6 @@ impl SwimConfig {
     pub fn suspicion_floor_or_default(&self) -> Duration {
         self.suspicion_floor
             .unwrap_or(self.failure_timeout / 10 * 3)
-    }
-
-    /// Returns the minimum suspicion timeout that is actually used, before scaling for the
-    /// cluster's size.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn effective_suspicion_floor(&self) -> Duration {
-        SuspicionTimeout::new(self, 1).floor
     }
 
     /// Returns the minimum time to keep a tombstone, even when there are too many tombstones. This

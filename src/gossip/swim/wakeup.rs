@@ -5,8 +5,8 @@
 use std::time::Duration;
 
 use super::probe::awareness::HealthEvent;
-use super::state::suspicion::{CONFIRMATIONS_MAX, SuspicionTimeout};
-use super::{Swim, SwimEvent};
+use super::state::suspicion::SuspicionTimeout;
+use super::{CONFIRMATIONS_MAX, Swim, SwimEvent};
 use phalanx_common::Timestamp;
 
 /// How badly this node missed a wakeup.

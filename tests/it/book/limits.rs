@@ -21,7 +21,7 @@ const LIMITS: &[(&str, &str, &str)] = &[
     ("a list", "config/settings/parse.rs", "{ELEMENTS_MAX} elements, or {RULES_MAX} and {RULES_SIZE_MAX bytes} for `peerIdentity`"),
     ("unknown keys and variables", "config/lint/unknown_names.rs", "{NAMES_MAX}"),
     ("**Cluster**", "", ""),
-    ("live members", "gossip/swim/state/index.rs", "{MEMBERS_MAX}, but see the next row"),
+    ("live members", "gossip/swim/index.rs", "{MEMBERS_MAX}, but see the next row"),
     ("the member list sent during a join", "node/transport/link.rs", "{QUEUE_LEN_MAX bytes}, or about 41,000 members with the longest ids"),
     ("contact points", "protocol/interface/contact_point.rs", "{CONTACT_POINTS_MAX}"),
     ("voters", "protocol/wire/frame/mod.rs", "{VOTERS_MAX}"),

@@ -21,8 +21,8 @@
 use std::time::Duration;
 
 use super::final_check::CheckLength;
-use crate::swim::state::suspicion::Suspicion;
-use crate::swim::{MASS_FAILURE_MIN, SMALL_CLUSTER_MAX, SwimConfig};
+use super::{MASS_FAILURE_MIN, SMALL_CLUSTER_MAX};
+use crate::swim::config::SwimConfig;
 use phalanx_common::Timestamp;
 
 /// How many probe intervals a suspicion may be held back. This gives a burst time to find the
@@ -40,46 +40,71 @@ pub(crate) fn window(config: &SwimConfig, n: usize) -> Duration {
     }
 }
 
-/// Returns when the batch should start, or `None` if the due suspicions shouldn't be held back.
-///
-/// A batch contains the suspicions that are due, plus any later ones that all of it can afford to
-/// wait for. `waiting` must be ordered by deadline.
-pub(crate) fn hold_until<'a>(
-    now: Timestamp,
-    mut waiting: impl Iterator<Item = &'a Suspicion>,
-) -> Option<Timestamp> {
-    let first = waiting.next()?;
-    let mut last_at = first.deadline();
-    let mut limit = latest_start(first);
-    let mut len = 1;
-    for suspicion in waiting {
-        let deadline = suspicion.deadline();
-        if deadline > now.max(limit) {
-            break;
-        }
-        last_at = deadline;
-        limit = limit.min(latest_start(suspicion));
-        len += 1;
-    }
-    (last_at > now && len >= MASS_FAILURE_MIN).then_some(last_at)
+/// Returns the maximum length of a suspicion that is held back, given its timeout's bounds.
+pub(crate) fn duration_max(floor: Duration, ceiling: Duration) -> Duration {
+    ceiling.max(floor + floor / 4)
 }
 
-/// Chooses a suspicion's final check, given how many suspicions in its batch are fully confirmed.
-pub(crate) fn check_length(suspicion: &Suspicion, confirmed: usize) -> CheckLength {
-    if confirmed > FULL_CHECKS_MAX && suspicion.is_fully_confirmed() {
+/// Chooses the final check for a batch's fully confirmed suspicions, given how many there are.
+pub(crate) const fn check_length(confirmed: usize) -> CheckLength {
+    if confirmed > FULL_CHECKS_MAX {
         CheckLength::Short
     } else {
         CheckLength::Full
     }
 }
 
-/// Returns the latest time at which a batch containing `suspicion` can begin.
-fn latest_start(suspicion: &Suspicion) -> Timestamp {
-    let timeout = &suspicion.timeout;
-    let longest = match timeout.confirmations_max {
-        // Plain SWIM uses a single fixed timeout.
-        0 => timeout.ceiling,
-        _ => timeout.ceiling.max(timeout.floor + timeout.floor / 4),
-    };
-    (suspicion.deadline() + timeout.batch_window).min(suspicion.check_start(longest))
+/// The period in which a suspicion's final check may start.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct CheckWindow {
+    pub(crate) earliest: Timestamp,
+    pub(crate) latest: Timestamp,
+}
+
+/// Holds back due suspicions until the last one in their batch is due too.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Batch {
+    held_until: Option<Timestamp>,
+}
+
+impl Batch {
+    /// Decides whether to hold back the due suspicions, and returns `true` if they must wait.
+    ///
+    /// A batch contains the suspicions that are due, plus any later ones that all of it can afford
+    /// to wait for. `waiting` must be ordered by `earliest`.
+    pub(crate) fn hold(
+        &mut self,
+        now: Timestamp,
+        mut waiting: impl Iterator<Item = CheckWindow>,
+    ) -> bool {
+        self.held_until = waiting.next().and_then(|mut shared| {
+            let mut len = 1;
+            for window in waiting {
+                if window.earliest > now.max(shared.latest) {
+                    break;
+                }
+                shared.earliest = window.earliest;
+                shared.latest = shared.latest.min(window.latest);
+                len += 1;
+            }
+            (shared.earliest > now && len >= MASS_FAILURE_MIN).then_some(shared.earliest)
+        });
+        self.held_until.is_some()
+    }
+
+    /// Handles the removal of a suspicion that was due at `deadline`. If it was part of the batch,
+    /// the rest might start sooner, so the decision has to be made again.
+    pub(crate) fn handle_removal(&mut self, deadline: Timestamp) {
+        self.held_until.take_if(|at| deadline <= *at);
+    }
+
+    pub(crate) fn postponed(self, by: Duration) -> Self {
+        Self {
+            held_until: self.held_until.map(|at| at + by),
+        }
+    }
+
+    pub(crate) const fn held_until(self) -> Option<Timestamp> {
+        self.held_until
+    }
 }

@@ -28,12 +28,9 @@
 
 use std::time::Duration;
 
-use crate::member::MemberState;
-use crate::swim::probe::in_flight::{Probe, ProbeCause};
-use crate::swim::probe::pings::PingPurpose;
-use crate::swim::probe::prober::ProbeHandler;
-use crate::swim::state::index::MemberIndex;
-use crate::swim::{MASS_FAILURE_MIN, SMALL_CLUSTER_MAX};
+use super::{MASS_FAILURE_MIN, SMALL_CLUSTER_MAX};
+use crate::swim::config::SwimConfig;
+use crate::swim::index::MemberIndex;
 use phalanx_common::Timestamp;
 
 /// Size of the first burst when it is triggered by timeouts.
@@ -84,30 +81,109 @@ struct ActiveProbeBurst {
     /// How many members were actually pinged.
     sampled: usize,
     acked: usize,
-    next_step: BurstStep,
+    next_phase: BurstPhase,
     next_at: Timestamp,
 }
 
-/// The steps of a burst, in order.
+/// The phases of a burst, in order.
 #[derive(Clone, Copy, Debug)]
-enum BurstStep {
+enum BurstPhase {
     Ping,
     Retry { remaining: u32 },
     Probe,
     Conclude,
 }
 
+/// What a burst asks the prober to do next.
+#[derive(Debug)]
+pub(crate) enum BurstStep {
+    /// Ping the whole sample.
+    Ping(Vec<MemberIndex>),
+    /// Repeat the ping to these silent members.
+    Retry(Vec<MemberIndex>),
+    /// Start a full probe of each of these silent members.
+    Probe(Vec<MemberIndex>),
+    /// Start another burst of this size.
+    FollowUp(usize),
+}
+
+/// What a burst needs to know about a silent member.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct SilentMember {
+    pub(crate) is_alive: bool,
+    /// Whether the member is suspect and this node's confirmation would count.
+    pub(crate) can_confirm: bool,
+    pub(crate) is_being_probed: bool,
+}
+
+// Triggers.
 impl ProbeBurst {
     pub(crate) const fn record_failure(&mut self, now: Timestamp) {
         self.failed_at = Some(now);
     }
 
-    pub(crate) const fn record_stray_ack(&mut self, now: Timestamp) {
-        self.stray_ack_at = Some(now);
+    /// Counts an acked probe as evidence that no burst is needed. `is_follow_up` is true if a burst
+    /// asked for the probe.
+    pub(crate) fn record_success(
+        &mut self,
+        now: Timestamp,
+        interval: Duration,
+        is_follow_up: bool,
+    ) {
+        self.timeouts = self.timeouts.saturating_sub(1);
+        if is_follow_up {
+            self.record_false_alarm(now, interval);
+        }
     }
 
-    pub(crate) fn has_stray_ack_since(&self, since: Timestamp) -> bool {
-        self.stray_ack_at > Some(since)
+    /// Records that a direct ping timed out. If enough have, returns the size of a burst to start.
+    pub(crate) fn handle_timeout(
+        &mut self,
+        now: Timestamp,
+        interval: Duration,
+        target: MemberIndex,
+    ) -> Option<usize> {
+        self.timed_out = [self.timed_out[1], Some(target)];
+        self.timeouts = (self.timeouts + 1).min(TIMEOUTS_MAX);
+        self.is_needed(now, interval).then(|| {
+            self.is_after_suspicions = false;
+            BURST_SIZE_MIN
+        })
+    }
+
+    /// Records a new public suspicion. Returns whether a different member became suspect recently
+    /// and hasn't refuted.
+    pub(crate) fn record_suspicion(
+        &mut self,
+        now: Timestamp,
+        interval: Duration,
+        suspect: MemberIndex,
+        is_suspect: impl Fn(MemberIndex) -> bool,
+    ) -> bool {
+        let previous = self.last_suspect.replace((suspect, now));
+        previous.is_some_and(|(previous, at)| {
+            now < at + interval * SUSPICION_WINDOW_INTERVALS
+                && is_suspect(previous)
+                && previous != suspect
+        })
+    }
+
+    /// Handles two suspicions in a row among `peers` other members. Returns the size of the burst
+    /// to start, if one is allowed.
+    pub(crate) fn handle_second_suspicion(
+        &mut self,
+        now: Timestamp,
+        interval: Duration,
+        peers: usize,
+    ) -> Option<usize> {
+        let is_allowed = self.running.is_none()
+            && now >= self.not_before.max(self.next_suspicion_burst_at)
+            && peers >= SMALL_CLUSTER_MAX;
+        is_allowed.then(|| {
+            self.next_suspicion_burst_at = now + interval * FAILURE_WINDOW_INTERVALS;
+            self.is_after_suspicions = true;
+            BURST_SIZE_AFTER_SUSPICIONS.min(peers)
+        })
     }
 
     /// Starts the cooldown after an unnecessary burst. Bursts triggered by suspicions are exempt,
@@ -116,6 +192,94 @@ impl ProbeBurst {
         if !self.is_after_suspicions {
             self.not_before = now + interval * FAILURE_WINDOW_INTERVALS;
         }
+    }
+
+    fn is_needed(&self, now: Timestamp, interval: Duration) -> bool {
+        self.running.is_none()
+            && now >= self.not_before
+            && (now >= self.next_suspicion_burst_at || self.timed_out[0] != self.timed_out[1])
+            && self.timeouts >= TIMEOUTS_THRESHOLD
+            && self
+                .failed_at
+                .is_some_and(|at| now < at + interval * FAILURE_WINDOW_INTERVALS)
+    }
+}
+
+// The burst in progress.
+impl ProbeBurst {
+    /// Starts a burst with a `sample` of up to `size` members.
+    pub(crate) fn start(&mut self, now: Timestamp, size: usize, sample: Vec<MemberIndex>) {
+        self.running = Some(ActiveProbeBurst {
+            size,
+            start: now,
+            sampled: sample.len(),
+            acked: 0,
+            unacked: sample,
+            next_phase: BurstPhase::Ping,
+            next_at: now,
+        });
+    }
+
+    /// Returns the step that is due, if any. `peers` is the number of other live members.
+    pub(crate) fn step(
+        &mut self,
+        now: Timestamp,
+        config: &SwimConfig,
+        peers: usize,
+        describe: impl Fn(MemberIndex) -> SilentMember,
+    ) -> Option<BurstStep> {
+        let mut burst = self.running.take_if(|burst| burst.next_at <= now)?;
+        let interval = config.effective_probe_interval();
+        // If this node is running late, missing acks don't prove anything.
+        if now.saturating_since(burst.next_at) > config.probe_timeout / 2 {
+            return None;
+        }
+        let step = match burst.next_phase {
+            BurstPhase::Ping => {
+                burst.next_phase = BurstPhase::Retry { remaining: RETRIES };
+                burst.next_at = now + config.probe_timeout;
+                Some(BurstStep::Ping(burst.unacked.clone()))
+            }
+            BurstPhase::Retry { remaining } => {
+                burst.unacked.retain(|index| {
+                    let member = describe(*index);
+                    member.is_alive || member.can_confirm
+                });
+                burst.next_phase = match remaining - 1 {
+                    0 => BurstPhase::Probe,
+                    remaining => BurstPhase::Retry { remaining },
+                };
+                burst.next_at = now + config.probe_timeout;
+                Some(BurstStep::Retry(burst.unacked.clone()))
+            }
+            BurstPhase::Probe => {
+                burst.keep_probe_targets(peers, describe);
+                burst.next_phase = BurstPhase::Conclude;
+                burst.next_at = now + interval / 2;
+                (burst.acked > 0).then(|| BurstStep::Probe(burst.unacked.clone()))
+            }
+            BurstPhase::Conclude => return self.conclude(&burst, interval, peers),
+        };
+        self.running = Some(burst);
+        step
+    }
+
+    /// Records a false alarm if at most one member stayed silent, and follows up with a larger
+    /// burst if most of them did.
+    fn conclude(
+        &mut self,
+        burst: &ActiveProbeBurst,
+        interval: Duration,
+        peers: usize,
+    ) -> Option<BurstStep> {
+        if burst.acked > 0 && burst.acked + 1 >= burst.sampled {
+            self.record_false_alarm(burst.start, interval);
+        }
+        // If acks for older pings are still arriving, the burst's may be queued behind them.
+        let has_backlog = self.has_stray_ack_since(burst.start);
+        let is_useful = burst.acked > 0 || (!has_backlog && burst.size < BURST_SIZE_MAX);
+        let is_mostly_silent = 2 * burst.unacked.len() > burst.size.min(peers);
+        (is_mostly_silent && is_useful).then_some(BurstStep::FollowUp(BURST_SIZE_MAX))
     }
 
     /// Handles an ack to a burst ping. Returns whether the current burst was waiting for it.
@@ -130,185 +294,38 @@ impl ProbeBurst {
         is_new_ack
     }
 
-    pub(crate) fn forget(&mut self, index: MemberIndex) {
+    pub(crate) const fn record_stray_ack(&mut self, now: Timestamp) {
+        self.stray_ack_at = Some(now);
+    }
+
+    pub(crate) fn retain(&mut self, is_known: impl Fn(MemberIndex) -> bool) {
         // A stale index in `timed_out` can only mistime one burst.
-        self.last_suspect.take_if(|(suspect, _)| *suspect == index);
+        self.last_suspect
+            .take_if(|(suspect, _)| !is_known(*suspect));
         if let Some(burst) = &mut self.running {
-            burst.unacked.retain(|unacked| *unacked != index);
+            burst.unacked.retain(|index| is_known(*index));
         }
+    }
+
+    pub(crate) fn has_stray_ack_since(&self, since: Timestamp) -> bool {
+        self.stray_ack_at > Some(since)
     }
 
     pub(crate) fn next_timeout(&self) -> Option<Timestamp> {
         self.running.as_ref().map(|burst| burst.next_at)
     }
-
-    fn is_needed(&self, now: Timestamp, interval: Duration) -> bool {
-        self.running.is_none()
-            && now >= self.not_before
-            && (now >= self.next_suspicion_burst_at || self.timed_out[0] != self.timed_out[1])
-            && self.timeouts >= TIMEOUTS_THRESHOLD
-            && self
-                .failed_at
-                .is_some_and(|at| now < at + interval * FAILURE_WINDOW_INTERVALS)
-    }
 }
 
-impl ProbeHandler<'_> {
-    /// Counts an acked probe as evidence that no burst is needed.
-    pub(crate) fn record_ack_for_bursts(&mut self, probe: &Probe) {
-        let burst = &mut self.prober.burst;
-        burst.timeouts = burst.timeouts.saturating_sub(1);
-        if probe.cause == ProbeCause::Burst {
-            let interval = self.sender.context.config.effective_probe_interval();
-            burst.record_false_alarm(self.now, interval);
-        }
-    }
-
-    /// Records that a direct ping timed out, and starts a burst if enough of them have.
-    pub(crate) fn start_burst_after_timeout(&mut self, target: MemberIndex) {
-        let burst = &mut self.prober.burst;
-        burst.timed_out = [burst.timed_out[1], Some(target)];
-        burst.timeouts = (burst.timeouts + 1).min(TIMEOUTS_MAX);
-        let interval = self.sender.context.config.effective_probe_interval();
-        if self.prober.burst.is_needed(self.now, interval) {
-            self.prober.burst.is_after_suspicions = false;
-            self.start_burst(BURST_SIZE_MIN);
-        }
-    }
-
-    /// Records a new public suspicion, starting a burst if a different member became suspect
-    /// recently and hasn't refuted.
-    pub(crate) fn start_burst_after_suspicion(&mut self, suspect: MemberIndex) {
-        let now = self.now;
-        let view = self.sender.view;
-        let interval = self.sender.context.config.effective_probe_interval();
-        let is_slow = self.prober.is_slow();
-        let burst = &mut self.prober.burst;
-        let previous = burst.last_suspect.replace((suspect, now));
-        let is_second = previous.is_some_and(|(previous, at)| {
-            now < at + interval * SUSPICION_WINDOW_INTERVALS
-                && view.members.version(previous).state == MemberState::Suspect
-                && previous != suspect
-        });
-        let is_allowed = burst.running.is_none()
-            && now >= burst.not_before.max(burst.next_suspicion_burst_at)
-            && !is_slow
-            && self.order.len() >= SMALL_CLUSTER_MAX
-            && !view.local.has_left();
-        if is_second && is_allowed {
-            burst.next_suspicion_burst_at = now + interval * FAILURE_WINDOW_INTERVALS;
-            burst.is_after_suspicions = true;
-            self.start_burst(BURST_SIZE_AFTER_SUSPICIONS.min(self.order.len()));
-        }
-    }
-
-    fn start_burst(&mut self, size: usize) {
-        if self.prober.is_slow() {
-            return;
-        }
-        self.sender.context.stats.probe_bursts += 1;
-        let unacked = self.order.sample(&mut self.sender.context.rng, size);
-        self.prober.burst.running = Some(ActiveProbeBurst {
-            size,
-            start: self.now,
-            sampled: unacked.len(),
-            acked: 0,
-            unacked,
-            next_step: BurstStep::Ping,
-            next_at: self.now,
-        });
-    }
-
-    pub(crate) fn advance_burst(&mut self) {
-        let running = &mut self.prober.burst.running;
-        let Some(mut burst) = running.take_if(|burst| burst.next_at <= self.now) else {
-            return;
-        };
-        let config = &self.sender.context.config;
-        let timeout = config.probe_timeout;
-        let interval = config.effective_probe_interval();
-        // If this node is running late, missing acks don't prove anything.
-        let is_late = self.now.saturating_since(burst.next_at) > timeout / 2;
-        if is_late {
-            return;
-        }
-        match burst.next_step {
-            BurstStep::Ping => {
-                for index in &burst.unacked {
-                    let nonce = self.nonce(*index, PingPurpose::Burst);
-                    self.sender.ping(*index, nonce);
-                }
-                burst.next_step = BurstStep::Retry { remaining: RETRIES };
-                burst.next_at = self.now + timeout;
-            }
-            BurstStep::Retry { remaining } => {
-                self.ping_silent_members(&mut burst);
-                burst.next_step = match remaining - 1 {
-                    0 => BurstStep::Probe,
-                    remaining => BurstStep::Retry { remaining },
-                };
-                burst.next_at = self.now + timeout;
-            }
-            BurstStep::Probe => {
-                self.probe_silent_members(&mut burst);
-                burst.next_step = BurstStep::Conclude;
-                burst.next_at = self.now + interval / 2;
-            }
-            BurstStep::Conclude => return self.conclude_burst(&burst, interval),
-        }
-        self.prober.burst.running = Some(burst);
-    }
-
-    fn ping_silent_members(&mut self, burst: &mut ActiveProbeBurst) {
-        burst
-            .unacked
-            .retain(|index| self.is_alive(*index) || self.can_confirm(*index));
-        for index in &burst.unacked {
-            let nonce = self.nonce(*index, PingPurpose::Burst);
-            let channel = self.sender.channel_to(*index);
-            self.sender.ping_without_updates(*index, nonce, channel);
-        }
-    }
-
-    fn probe_silent_members(&mut self, burst: &mut ActiveProbeBurst) {
+impl ActiveProbeBurst {
+    /// Narrows the silent members down to those worth a full probe.
+    fn keep_probe_targets(&mut self, peers: usize, describe: impl Fn(MemberIndex) -> SilentMember) {
         // Confirmations shorten the suspicion timeout. Only add them in clusters large enough for
         // batching to compensate. Otherwise, members that pause together would get less time to
         // refute than a member that pauses alone.
-        let confirms = self.order.len() >= SMALL_CLUSTER_MAX
-            && burst.sampled - burst.acked >= MASS_FAILURE_MIN;
-        burst.unacked.retain(|index| {
-            let is_wanted = self.is_alive(*index) || confirms && self.can_confirm(*index);
-            is_wanted && !self.prober.probes.is_probing(*index)
+        let confirms = peers >= SMALL_CLUSTER_MAX && self.sampled - self.acked >= MASS_FAILURE_MIN;
+        self.unacked.retain(|index| {
+            let member = describe(*index);
+            (member.is_alive || confirms && member.can_confirm) && !member.is_being_probed
         });
-        if burst.acked > 0 {
-            for index in &burst.unacked {
-                self.probe(*index, ProbeCause::Burst);
-            }
-        }
-    }
-
-    /// Records a false alarm if at most one member stayed silent, and follows up with a larger
-    /// burst if most of them did.
-    fn conclude_burst(&mut self, burst: &ActiveProbeBurst, interval: Duration) {
-        if burst.acked > 0 && burst.acked + 1 >= burst.sampled {
-            self.prober.burst.record_false_alarm(burst.start, interval);
-        }
-        // If acks for older pings are still arriving, the burst's may be queued behind them.
-        let has_backlog = self.prober.burst.has_stray_ack_since(burst.start);
-        let is_useful = burst.acked > 0 || (!has_backlog && burst.size < BURST_SIZE_MAX);
-        let is_mostly_silent = 2 * burst.unacked.len() > burst.size.min(self.order.len());
-        if is_mostly_silent && is_useful {
-            self.start_burst(BURST_SIZE_MAX);
-        }
-    }
-
-    fn is_alive(&self, index: MemberIndex) -> bool {
-        self.sender.view.members.version(index).state == MemberState::Alive
-    }
-
-    /// Returns whether the member is suspect and this node's confirmation would count.
-    fn can_confirm(&self, index: MemberIndex) -> bool {
-        let view = self.sender.view;
-        !view.suspicions.is_known(index, view.local.id().as_str())
     }
 }

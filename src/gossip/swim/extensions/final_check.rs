@@ -17,11 +17,11 @@
 //!
 //! Tested by `broken_link_between_larger_sites_kills_nobody`.
 
-use crate::swim::probe::pings::PingPurpose;
-use crate::swim::probe::prober::ProbeHandler;
-use crate::swim::state::index::MemberIndex;
+use std::time::Duration;
 
-pub(crate) const CHECK_PINGS: u32 = 3;
+use phalanx_common::Timestamp;
+
+const CHECK_PINGS: u32 = 3;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum CheckLength {
@@ -30,33 +30,50 @@ pub(crate) enum CheckLength {
     Short,
 }
 
-impl ProbeHandler<'_> {
-    /// Sends one of the final check's pings, usually along with a ping-req.
-    pub(crate) fn check_suspect(&mut self, suspect: MemberIndex, ping: u32, length: CheckLength) {
-        // Waiting for the second ping spares a healthy suspect, which answers the first. The third
-        // tries again, since TCP would retransmit a lost packet too late.
-        if ping >= 1 {
-            self.check_for_pause(suspect);
+/// A final check in progress.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct FinalCheck {
+    /// How many pings have come due so far.
+    pings: u32,
+    next_at: Timestamp,
+    length: CheckLength,
+}
+
+impl FinalCheck {
+    pub(crate) const fn new(start: Timestamp, length: CheckLength) -> Self {
+        Self {
+            pings: 0,
+            next_at: start,
+            length,
         }
-        let relay = match (ping, length, self.known_relay(suspect)) {
-            (0, CheckLength::Short, _) => None,
-            // This relay is only a guess, so use it for the first ping and try better candidates
-            // for the later pings.
-            (0, CheckLength::Full, _) => self.sample_known_relay(suspect),
-            // The direct path is broken, so even a short check needs the relay.
-            (_, _, Some(relay)) => Some(relay),
-            (_, CheckLength::Short, None) => return,
-            // A random relay may be behind the same broken link as the suspect.
-            (_, CheckLength::Full, None) => {
-                let responder = self.responders(suspect).nth(ping as usize - 1);
-                responder.or_else(|| self.sample_alive(suspect))
-            }
-        };
-        let nonce = self.nonce(suspect, PingPurpose::Check);
-        self.sender.check_suspect(suspect, nonce);
-        if let Some(relay) = relay {
-            let nonce = self.nonce(relay, PingPurpose::Check);
-            self.sender.ping_req(relay, suspect, nonce);
-        }
+    }
+
+    /// Returns how long a check takes if its pings are `interval` apart.
+    pub(crate) fn duration(interval: Duration) -> Duration {
+        interval * CHECK_PINGS
+    }
+
+    /// Moves on to the next ping and returns its position, counting from 0. Returns `None` once the
+    /// suspect has missed them all.
+    pub(crate) fn next_ping(&mut self, now: Timestamp, interval: Duration) -> Option<u32> {
+        let ping = self.pings;
+        (ping < CHECK_PINGS).then(|| {
+            self.pings += 1;
+            self.next_at = now + interval;
+            ping
+        })
+    }
+
+    pub(crate) fn postpone(&mut self, by: Duration) {
+        self.next_at += by;
+    }
+
+    /// Returns when to send the next ping or, after the last one, declare the suspect dead.
+    pub(crate) const fn next_at(&self) -> Timestamp {
+        self.next_at
+    }
+
+    pub(crate) const fn length(&self) -> CheckLength {
+        self.length
     }
 }

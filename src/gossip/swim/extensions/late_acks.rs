@@ -16,8 +16,8 @@
 
 use std::time::Duration;
 
-use crate::swim::SwimConfig;
-use crate::swim::state::index::MemberIndex;
+use crate::swim::config::SwimConfig;
+use crate::swim::index::MemberIndex;
 
 #[derive(Debug, Default)]
 pub(crate) struct LateAcks {

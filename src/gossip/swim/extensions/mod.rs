@@ -1,7 +1,20 @@
 //! The larger additions to SWIM's and Lifeguard's failure detection.
 //!
-//! Each module explains the problem it solves and names a test that fails without it. Extensions
-//! are ordinary functions called directly by the core protocol, and can't be disabled.
+//! Each module explains the problem it solves and names a test that fails without it. An extension
+//! keeps its state in private fields and only makes decisions, while the core tells it what
+//! happened and sends the messages. Extensions can't be disabled.
+//!
+//! | extension | type | held by |
+//! |---|---|---|
+//! | [`batch`] | `Batch` | `state/suspicion` |
+//! | [`burst`] | `ProbeBurst` | `probe/prober` |
+//! | [`final_check`] | `FinalCheck` | each suspicion |
+//! | [`late_acks`] | `LateAcks` | `probe/prober` |
+//! | [`paused_process`] | `PauseAllowance` | each suspicion |
+//! | [`port_check`] | `PortChecks`, `ExitEvidence` | `probe/prober`, each member's row |
+//! | [`private_accusations`] | `Credibility` | `probe/prober` |
+//! | [`relay_choice`] | `Responders`, `KnownRelay` | `probe/prober`, each member's row |
+//! | [`tcp_fallback`] | `TcpFallback` | each probe |
 
 pub(super) mod batch;
 pub(super) mod burst;
@@ -12,4 +25,9 @@ pub(super) mod port_check;
 pub(super) mod private_accusations;
 pub(super) mod relay_choice;
 pub(super) mod tcp_fallback;
-pub(super) mod tombstone_probe;
+
+/// Up to this cluster size, suspicions aren't batched and don't trigger probe bursts. There aren't
+/// many members to lose, so it's better to report each death as early as possible.
+const SMALL_CLUSTER_MAX: usize = 7;
+/// Minimum number of unresponsive members that counts as a mass failure.
+const MASS_FAILURE_MIN: usize = 3;

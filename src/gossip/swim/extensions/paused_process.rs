@@ -17,11 +17,8 @@
 
 use std::time::Duration;
 
-use crate::member::MemberRecord;
-use crate::swim::probe::prober::ProbeHandler;
-use crate::swim::state::index::MemberIndex;
-use crate::swim::state::suspicion::Suspicion;
-use crate::swim::{Swim, SwimConfig};
+use crate::swim::config::SwimConfig;
+use crate::swim::output::PortState;
 use phalanx_common::Timestamp;
 
 /// An observation that bears on whether a suspect is paused.
@@ -33,6 +30,17 @@ pub(crate) enum PauseEvidence {
     Silence(Duration),
     /// A process is running at the suspect's address, but doesn't answer as the suspect.
     OtherProcess,
+}
+
+impl PauseEvidence {
+    pub(crate) const fn from_port(state: PortState) -> Option<Self> {
+        match state {
+            PortState::Open => Some(Self::PortOpen),
+            PortState::Refused => Some(Self::PortRefused),
+            PortState::HungUp => Some(Self::OtherProcess),
+            PortState::PresumedOpen | PortState::NoResponse => None,
+        }
+    }
 }
 
 /// Tracks whether a suspect is paused, and how long it may stay that way.
@@ -87,51 +95,19 @@ impl PauseAllowance {
 
     /// Returns the earliest time for the final check, if the suspect seems to be paused.
     pub(crate) fn hold_until(&self) -> Option<Timestamp> {
-        (self.state == PauseState::Likely).then(|| self.expires_at())
+        self.seems_paused().then(|| self.expires_at())
+    }
+
+    pub(crate) fn seems_paused(&self) -> bool {
+        self.state == PauseState::Likely
+    }
+
+    /// Returns whether finding the suspect's port open would give it more time.
+    pub(crate) fn needs_port_check(&self, now: Timestamp) -> bool {
+        self.state == PauseState::Possible && now < self.expires_at()
     }
 
     fn expires_at(&self) -> Timestamp {
         self.silent_since + self.failure_timeout
-    }
-}
-
-impl Swim {
-    /// Reports that a joiner has to wait for its id. If it has also taken over the current holder's
-    /// address, the open port there no longer suggests that the holder is paused.
-    pub fn handle_successor(&mut self, now: Timestamp, joiner: &MemberRecord) {
-        if let Some(index) = self.view.members.find(joiner.id.as_str())
-            && self.view.members.member(index).addr() == joiner.addr
-        {
-            let suspicions = &mut self.view.suspicions;
-            suspicions.record_evidence(now, index, PauseEvidence::OtherProcess);
-        }
-        self.finish(now);
-    }
-}
-
-impl ProbeHandler<'_> {
-    /// Probes a seemingly paused suspect next, because another member has stopped waiting for it.
-    /// Its process may have been killed or replaced since we found the port open.
-    pub(crate) fn recheck_pause(&mut self, suspect: MemberIndex) {
-        if self.seems_paused(suspect) {
-            self.order.prioritize(suspect);
-        }
-    }
-
-    pub(crate) fn seems_paused(&self, member: MemberIndex) -> bool {
-        let suspicion = self.sender.view.suspicions.get(member);
-        suspicion.is_some_and(|suspicion| suspicion.pause.state == PauseState::Likely)
-    }
-
-    /// Checks a suspect's port, if finding it open would give the suspect more time.
-    pub(crate) fn check_for_pause(&mut self, suspect: MemberIndex) {
-        let suspicions = &self.sender.view.suspicions;
-        if let Some(Suspicion { pause, .. }) = suspicions.get(suspect)
-            && pause.state == PauseState::Possible
-            && self.now < pause.expires_at()
-            && !suspicions.is_proven(suspect)
-        {
-            self.check_port(suspect);
-        }
     }
 }

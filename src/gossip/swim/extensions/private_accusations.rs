@@ -13,50 +13,35 @@
 //! Tested by `unhealthy_node_does_not_gossip_suspicions`, `private_suspicion_is_sent_through_relay`
 //! and `private_suspicion_is_repeated_less_often_after_late_acks`.
 
-use crate::swim::SwimConfig;
-use crate::swim::probe::awareness::UNHEALTHY_SCORE;
-use crate::swim::probe::in_flight::{Probe, ProbeCause};
-use crate::swim::probe::pings::PingPurpose;
-use crate::swim::probe::prober::{ProbeHandler, Prober};
-use crate::swim::state::index::MemberIndex;
 use phalanx_common::Timestamp;
 
-impl Prober {
-    /// Returns whether the suspicion raised by a failed probe should be gossiped. Must be called
-    /// before the failure is counted against local health.
-    pub(crate) fn may_gossip_suspicion(&self, probe: &Probe) -> bool {
-        // A burst probes many members at the same time, so each accusation needs a nack to back it
-        // up.
-        probe.has_nack() || self.is_credible(probe.started()) && probe.cause != ProbeCause::Burst
-    }
+/// The score at which a node stops trusting its own accusations.
+pub(crate) const UNHEALTHY_SCORE: u32 = 3;
 
-    /// Returns whether a suspect's death should be gossiped. Dead members aren't probed, so this is
-    /// the last chance for this node's probes to confirm another member's suspicion.
-    pub(crate) fn may_gossip_death(
-        &self,
-        now: Timestamp,
-        config: &SwimConfig,
-        suspect: MemberIndex,
-    ) -> bool {
-        self.probes.is_nacked(suspect)
-            || self.is_credible(now - config.effective_probe_interval() * 2)
-    }
-
-    /// Returns whether this node is healthy and has received an ack or nack since the given time.
-    fn is_credible(&self, since: Timestamp) -> bool {
-        self.awareness.score() < UNHEALTHY_SCORE && self.last_response_at >= since
-    }
+/// Decides whether this node's word is good enough for an accusation that no nack backs up.
+#[derive(Debug)]
+pub(crate) struct Credibility {
+    last_response_at: Timestamp,
 }
 
-impl ProbeHandler<'_> {
-    /// Notifies a suspect through a relay, in case only the direct path is broken.
-    pub(crate) fn notify_through_relay(&mut self, suspect: MemberIndex) {
-        if let Some(relay) = self
-            .known_relay(suspect)
-            .or_else(|| self.sample_alive(suspect))
-        {
-            let nonce = self.nonce(relay, PingPurpose::Check);
-            self.sender.ping_req(relay, suspect, nonce);
+impl Credibility {
+    pub(crate) const fn new(now: Timestamp) -> Self {
+        Self {
+            last_response_at: now,
         }
+    }
+
+    /// Records an ack or a nack from any member.
+    pub(crate) const fn record_response(&mut self, now: Timestamp) {
+        self.last_response_at = now;
+    }
+
+    /// Returns whether this node is healthy and has received a response since the given time.
+    pub(crate) fn is_credible(&self, health_score: u32, since: Timestamp) -> bool {
+        health_score < UNHEALTHY_SCORE && self.last_response_at >= since
+    }
+
+    pub(crate) const fn last_response_at(&self) -> Timestamp {
+        self.last_response_at
     }
 }

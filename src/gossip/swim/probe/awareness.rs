@@ -6,11 +6,9 @@
 
 use std::time::Duration;
 
-use crate::swim::SwimConfig;
+use crate::swim::config::SwimConfig;
+use crate::swim::extensions::private_accusations::UNHEALTHY_SCORE;
 use phalanx_common::Timestamp;
-
-/// The score at which a node stops trusting its own accusations.
-pub(crate) const UNHEALTHY_SCORE: u32 = 3;
 
 /// Evidence about this node's own health.
 #[derive(Clone, Copy, Debug)]

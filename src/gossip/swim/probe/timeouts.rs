@@ -25,9 +25,19 @@
 use std::time::Duration;
 
 use super::awareness::LocalHealth;
-use super::in_flight::ProbeCause;
-use crate::swim::SwimConfig;
+use crate::swim::config::SwimConfig;
 use crate::swim::extensions::late_acks::LateAcks;
+
+/// Why a probe was started.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum ProbeCause {
+    /// It was the target's turn in the probe order.
+    Turn,
+    /// The target didn't respond to a burst.
+    Burst,
+    /// A sync revealed that another member considers the target dead.
+    Tombstone,
+}
 
 /// How long each phase of a probe lasts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -97,8 +107,8 @@ impl ProbeTimeouts {
 mod tests {
     use super::ProbeCause::{Burst, Turn};
     use super::*;
+    use crate::swim::index::MemberIndex;
     use crate::swim::probe::awareness::HealthEvent;
-    use crate::swim::state::index::MemberIndex;
 
     /// Returns the direct, indirect and grace times in milliseconds, given a local health score and
     /// late acks from different members.

@@ -11,8 +11,8 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use crate::swim::Channel;
-use crate::swim::state::index::MemberIndex;
+use crate::swim::index::MemberIndex;
+use crate::swim::output::Channel;
 use phalanx_common::Timestamp;
 
 /// Maximum number of attempts to announce a leave to each member.

@@ -12,7 +12,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
-use crate::swim::state::index::{MEMBERS_MAX, MemberIndex};
+use crate::swim::index::{MEMBERS_MAX, MemberIndex};
 
 /// How many oversized updates to skip while looking for one that still fits.
 const SKIPPED_MAX: usize = 8;

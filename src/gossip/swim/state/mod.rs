@@ -3,7 +3,6 @@
 //! The view consists of the member table, the node's own record and any active suspicions.
 
 pub(super) mod apply;
-pub(super) mod index;
 pub(super) mod intern;
 pub(super) mod local_record;
 pub(super) mod members;

@@ -10,7 +10,7 @@
 
 use std::collections::BTreeSet;
 
-use super::index::MemberIndex;
+use crate::swim::index::MemberIndex;
 use phalanx_common::Timestamp;
 
 /// Live members whose records this node is withholding.

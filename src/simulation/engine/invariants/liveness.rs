@@ -81,7 +81,7 @@ fn check_view(
     }
     let swim = membership.swim();
     let timeout = hosts[observer].options().membership.probe_timeout;
-    let round_trip = |id: &str| swim.prober().peer_stats(id)?.round_trip;
+    let round_trip = |id: &str| swim.peer_stats(id)?.round_trip;
     let round_trips = swim
         .members()
         .filter_map(|member| round_trip(member.id().as_str()));

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 
 use crate::member::MemberId;
 use crate::swim::Swim;
-use crate::swim::state::index::MemberIndex;
+use crate::swim::index::MemberIndex;
 use phalanx_common::Timestamp;
 
 #[derive(Debug, Default)]
@@ -72,14 +72,16 @@ impl Swim {
     pub fn last_answered(&self, id: &MemberId) -> Timestamp {
         let times = self.times(id);
         let timeout = self.context.config.failure_timeout;
-        let accused_at = self.prober.last_heard.accused_at;
+        let accused_at = self.last_heard.accused_at;
         let may_be_unheard = accused_at.is_some_and(|at| times.heard_at < at + timeout);
         if self.has_long_round_trips() {
             times.heard_at
         } else if may_be_unheard {
             times.answered_at
         } else {
-            let while_heard = times.heard_at.min(self.prober.last_response_at);
+            let while_heard = times
+                .heard_at
+                .min(self.prober.credibility.last_response_at());
             times.answered_at.max(while_heard)
         }
     }
@@ -94,7 +96,7 @@ impl Swim {
 
     fn times(&self, id: &MemberId) -> Times {
         let index = self.view.members.find(id.as_str());
-        let times = index.and_then(|index| self.prober.last_heard.times.get(index.row()));
+        let times = index.and_then(|index| self.last_heard.times.get(index.row()));
         times.copied().unwrap_or_default()
     }
 
@@ -102,6 +104,6 @@ impl Swim {
     #[must_use]
     pub fn is_refusing(&self, id: &MemberId) -> bool {
         let index = self.view.members.find(id.as_str());
-        index.is_some_and(|index| self.prober.last_heard.refusing.contains(&index))
+        index.is_some_and(|index| self.last_heard.refusing.contains(&index))
     }
 }

@@ -1,11 +1,6 @@
-//! Round-trip statistics for this node's probes.
-//!
-//! These are reported to operators and applications, and don't affect the protocol.
+//! Round-trip histograms, which are reported to operators and don't affect the protocol.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
-
-use crate::member::MemberId;
 
 /// Upper bounds for the [`RttHistogram`] buckets. An extra bucket catches anything longer.
 pub const RTT_BUCKET_BOUNDS: [Duration; 14] = [
@@ -54,39 +49,6 @@ impl RttHistogram {
     }
 }
 
-/// Statistics for this node's probes of one member, since that member joined or restarted.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct PeerProbeStats {
-    /// The number of completed probes.
-    pub probes: u64,
-    /// The number of completed probes that received no direct ack.
-    pub lost: u64,
-    /// The round-trip time of the last directly acked probe.
-    pub round_trip: Option<Duration>,
-}
-
-#[derive(Debug, Default)]
-pub(crate) struct ProbeStats(BTreeMap<MemberId, PeerProbeStats>);
-
-impl ProbeStats {
-    /// Records a completed probe. `round_trip` is `None` if there was no direct ack.
-    pub(crate) fn record(&mut self, target: &MemberId, round_trip: Option<Duration>) {
-        let peer = self.0.entry(target.clone()).or_default();
-        peer.probes += 1;
-        peer.lost += u64::from(round_trip.is_none());
-        peer.round_trip = round_trip.or(peer.round_trip);
-    }
-
-    pub(crate) fn forget(&mut self, member: &MemberId) {
-        let Self(by_member) = self;
-        by_member.remove(member);
-    }
-
-    pub(crate) fn get(&self, member: &str) -> Option<PeerProbeStats> {
-        self.0.get(member).copied()
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -108,22 +70,5 @@ mod tests {
         }
         assert_eq!(histogram.count(), 6);
         assert_eq!(histogram.sum, Duration::from_micros(11_501_201));
-    }
-
-    #[test]
-    fn forgetting_member_discards_its_probe_stats() {
-        let mut stats = ProbeStats::default();
-        let member = MemberId::new("1").unwrap();
-        assert_eq!(stats.get("1"), None);
-        stats.record(&member, Some(Duration::from_millis(2)));
-        stats.record(&member, None);
-        let expected = PeerProbeStats {
-            probes: 2,
-            lost: 1,
-            round_trip: Some(Duration::from_millis(2)),
-        };
-        assert_eq!(stats.get("1"), Some(expected));
-        stats.forget(&member);
-        assert_eq!(stats.get("1"), None);
     }
 }
