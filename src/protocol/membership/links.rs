@@ -6,6 +6,7 @@
 use std::time::Duration;
 
 use super::Membership;
+use crate::failures::Exchange;
 use crate::identities::{authorize, refuses_certificate};
 use crate::interface::{LinkId, MembershipOutput, OpenedLink};
 use crate::join::JoinProgress;
@@ -29,7 +30,7 @@ impl Membership {
         if let Some(LinkOwner::MemberDial(id) | LinkOwner::MessageDial(id)) =
             self.context.links.owner(link)
         {
-            self.broken_links.clear(id);
+            self.failures.clear(id, Exchange::MessageDial);
         }
     }
 
@@ -240,7 +241,7 @@ impl Membership {
     /// Hands a message connection to the driver, unless the peer lost the right to one during the
     /// handshake.
     fn open_message_link(&mut self, link: &AuthenticatedLink) {
-        self.broken_links.clear(&link.peer().id);
+        self.failures.clear(&link.peer().id, Exchange::MessageDial);
         match authorize::messages(&self.context, &self.identities, link.id(), link.peer()) {
             Ok(()) => self.context.links_mut().hand_over(link),
             Err(code) => self.context.close(link.id(), LinkClosure::Cancel(code)),
@@ -330,7 +331,9 @@ impl Membership {
             }
             LinkOwner::MessageDial(id) => {
                 context.emit(MembershipOutput::ConnectFailed { link, code });
-                self.broken_links.record_failure(context, id, code);
+                if let RefusalCode::Unreachable | RefusalCode::HandshakeTimeout = code {
+                    self.failures.record(context, id, Exchange::MessageDial);
+                }
                 self.handle_dial_failed(id, &closed);
             }
             LinkOwner::Member(_) => {
