@@ -20,11 +20,12 @@ impl NewIdentities {
     }
 
     /// Forwards the records, unless the cluster is small enough to be fully connected or this node
-    /// is too busy. Members that don't get a record this way will still fetch its identity.
-    pub(super) fn forward(&mut self, context: &mut MembershipContext, is_forming: bool) {
+    /// is slow or still busy with other identities, as it is while a cluster forms. Members that
+    /// don't get a record this way will still fetch its identity.
+    pub(super) fn forward(&mut self, context: &mut MembershipContext, is_busy: bool) {
         let ids = std::mem::take(&mut self.0);
         if ids.is_empty()
-            || is_forming
+            || is_busy
             || context.swim.prober().is_slow()
             || !context.links.is_sample(&context.swim)
         {

@@ -1,0 +1,415 @@
+//! Fetches what a member's record only refers to, which is its identity or its metadata.
+//!
+//! A node first asks whoever sent it the record, so content spreads along the same path as the
+//! gossip. After a miss, it alternates between a random connected member and the sender.
+//!
+//! In a large cluster the sender is seldom connected, and dialing it would cost every member a TLS
+//! handshake per update. A node therefore polls its existing connections instead, and each round of
+//! polling doubles the number of members that hold the content. It only dials if the record came
+//! straight from its owner, if it has no connections, or after [`POLLS_MAX`] misses.
+//!
+//! ```text
+//! start ──> Sender ── not connected ──> AnyConnected ── there is none ──> Dial
+//!             └──────────────────────────────┼─────────────────────────────┘
+//!                                            ▼
+//!    one of those three <── Waiting <── Requested ──> Delivered
+//!                                  a miss
+//! ```
+//!
+//! All fetches that are ready for the same member share one request. A fetch runs until its caller
+//! removes it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use rand::seq::IteratorRandom;
+
+use crate::context::MembershipContext;
+use crate::interface::LinkId;
+use crate::jitter::Jitter;
+use crate::requests::{RequestId, RequestOwner};
+use crate::wire::frame::Request;
+use phalanx_common::Timestamp;
+use phalanx_gossip::member::MemberId;
+
+/// Delay before the first retry. It grows slowly while we're still polling.
+pub(crate) const RETRY_DELAY: Duration = Duration::from_millis(50);
+const RETRY_DELAY_MAX: Duration = Duration::from_secs(10);
+/// Number of misses after which we start dialing and backing off exponentially.
+const POLLS_MAX: u32 = 12;
+
+/// The connections on which contact points are sending us their views.
+pub(crate) type JoinLinks<'a> = BTreeMap<&'a MemberId, LinkId>;
+
+/// Something of a member's that can be fetched from any node that has it.
+pub(crate) trait Wanted {
+    const OWNER: RequestOwner;
+    /// Maximum number of fetches in one request.
+    const BATCH_LEN_MAX: usize;
+    /// Maximum number of members to ask concurrently.
+    const REQUESTS_MAX: usize;
+    /// Whether a contact point answers during a join. If not, what it announced is only requested
+    /// afterwards, since all other members would refuse us until then.
+    const IS_SERVED_TO_JOINERS: bool;
+
+    fn request(batch: &[(&MemberId, &Self)]) -> Request;
+}
+
+/// Why a request didn't deliver everything that it asked for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum MissCause {
+    /// The member replied without it.
+    NotInReply,
+    /// The member is slow, but may still reply.
+    Delayed,
+    Failed,
+}
+
+/// The fetches in progress, at most one per member.
+#[derive(Debug)]
+pub(crate) struct Fetcher<T> {
+    by_owner: BTreeMap<MemberId, Fetch<T>>,
+    /// A joiner may have a fetch for every member, and checks them after every input. Grouping them
+    /// lets it skip a busy peer without visiting that peer's fetches.
+    by_stage: BTreeMap<Stage, BTreeSet<MemberId>>,
+}
+
+#[derive(Debug)]
+struct Fetch<T> {
+    wanted: T,
+    stage: Stage,
+    /// Who last sent us the record. Cleared if that member stops answering.
+    sender: Option<MemberId>,
+    misses: u32,
+    /// Until this time, we only ask a sender. A connected one may yet turn up.
+    poll_at: Timestamp,
+}
+
+/// What a fetch is waiting for. The three stages that are ready to send must come first, in the
+/// order in which they are served, followed by `Waiting`.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Stage {
+    /// Ask this member if it's connected.
+    Sender(MemberId),
+    /// Ask this member even if that takes a dial.
+    Dial(MemberId),
+    AnyConnected,
+    Waiting(Timestamp),
+    Requested(RequestId),
+    /// The content has arrived and is being verified.
+    Delivered,
+}
+
+impl<T> Default for Fetcher<T> {
+    fn default() -> Self {
+        Self {
+            by_owner: BTreeMap::new(),
+            by_stage: BTreeMap::new(),
+        }
+    }
+}
+
+impl<T> Fetch<T> {
+    /// Returns whether the polls and two dials have all missed.
+    const fn is_exhausted(&self) -> bool {
+        self.misses >= POLLS_MAX + 2
+    }
+}
+
+// The table.
+impl<T: Wanted> Fetcher<T> {
+    /// Starts a fetch after `delay`, replacing any earlier fetch for `owner`.
+    pub(crate) fn start(
+        &mut self,
+        now: Timestamp,
+        owner: &MemberId,
+        wanted: T,
+        sender: Option<MemberId>,
+        delay: Duration,
+    ) {
+        self.remove(owner);
+        let stage = match &sender {
+            Some(sender) if delay.is_zero() => Stage::Sender(sender.clone()),
+            _ => Stage::Waiting(now + delay),
+        };
+        let fetch = Fetch {
+            wanted,
+            stage: stage.clone(),
+            sender,
+            misses: 0,
+            poll_at: now + RETRY_DELAY,
+        };
+        self.by_owner.insert(owner.clone(), fetch);
+        self.set_stage(owner, stage);
+    }
+
+    /// Notes that `sender` has also sent us the record. It's asked next, unless it's merely repeating
+    /// itself and would otherwise take every turn.
+    pub(crate) fn add_sender(&mut self, owner: &MemberId, sender: MemberId) {
+        if let Some(fetch) = self.by_owner.get_mut(owner)
+            && fetch.sender.replace(sender.clone()).as_ref() != Some(&sender)
+            && !matches!(
+                fetch.stage,
+                Stage::Dial(_) | Stage::Requested(_) | Stage::Delivered
+            )
+        {
+            self.set_stage(owner, Stage::Sender(sender));
+        }
+    }
+
+    /// Stops requesting something that has arrived. Returns `false` if it had already arrived.
+    pub(crate) fn mark_delivered(&mut self, owner: &MemberId) -> bool {
+        let is_new = self.by_owner[owner].stage != Stage::Delivered;
+        self.set_stage(owner, Stage::Delivered);
+        is_new
+    }
+
+    pub(crate) fn remove(&mut self, owner: &MemberId) -> Option<T> {
+        let fetch = self.by_owner.remove(owner)?;
+        self.unindex(owner, &fetch.stage);
+        Some(fetch.wanted)
+    }
+
+    pub(crate) fn get_mut(&mut self, owner: &str) -> Option<&mut T> {
+        Some(&mut self.by_owner.get_mut(owner)?.wanted)
+    }
+
+    pub(crate) fn get(&self, owner: &str) -> Option<&T> {
+        Some(&self.by_owner.get(owner)?.wanted)
+    }
+
+    pub(crate) fn sender(&self, owner: &MemberId) -> Option<&MemberId> {
+        self.by_owner.get(owner)?.sender.as_ref()
+    }
+
+    /// Returns whether a fetch has tried every way of finding its content.
+    pub(crate) fn is_exhausted(&self, owner: &MemberId) -> bool {
+        self.by_owner.get(owner).is_some_and(Fetch::is_exhausted)
+    }
+
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &T> {
+        self.by_owner.values().map(|fetch| &fetch.wanted)
+    }
+
+    pub(crate) fn next_timeout(&self) -> Option<Timestamp> {
+        let mut waiting = self.by_stage.range(Stage::Waiting(Timestamp::ZERO)..);
+        match waiting.next()? {
+            (Stage::Waiting(at), _) => Some(*at),
+            _ => None,
+        }
+    }
+
+    fn set_stage(&mut self, owner: &MemberId, stage: Stage) {
+        let fetch = self.by_owner.get_mut(owner).expect("the fetch is running");
+        let previous = std::mem::replace(&mut fetch.stage, stage.clone());
+        self.unindex(owner, &previous);
+        let owners = self.by_stage.entry(stage).or_default();
+        owners.insert(owner.clone());
+    }
+
+    fn unindex(&mut self, owner: &MemberId, stage: &Stage) {
+        if let Some(owners) = self.by_stage.get_mut(stage) {
+            owners.remove(owner);
+            if owners.is_empty() {
+                self.by_stage.remove(stage);
+            }
+        }
+    }
+
+    fn owners(&self, stage: &Stage) -> impl Iterator<Item = &MemberId> + use<'_, T> {
+        self.by_stage.get(stage).into_iter().flatten()
+    }
+
+    fn owners_to_vec(&self, stage: &Stage) -> Vec<MemberId> {
+        self.owners(stage).cloned().collect()
+    }
+}
+
+// Retrying.
+impl<T: Wanted> Fetcher<T> {
+    /// Schedules a retry for everything that a request hasn't delivered, and returns the owners.
+    pub(crate) fn handle_miss(
+        &mut self,
+        context: &mut MembershipContext,
+        request: RequestId,
+        peer: &MemberId,
+        cause: MissCause,
+    ) -> Vec<MemberId> {
+        let silent = (cause != MissCause::NotInReply).then_some(peer);
+        self.retry(context, &Stage::Requested(request), silent)
+    }
+
+    /// Counts a miss for the fetches in `stage`, which share one jitter so that they stay batched.
+    fn retry(
+        &mut self,
+        context: &mut MembershipContext,
+        stage: &Stage,
+        silent: Option<&MemberId>,
+    ) -> Vec<MemberId> {
+        let owners = self.owners_to_vec(stage);
+        if owners.is_empty() {
+            return owners;
+        }
+        let jitter = Jitter::draw(&mut context.rng, 50..=150);
+        for owner in &owners {
+            let fetch = self.by_owner.get_mut(owner).expect("the fetch is running");
+            fetch.misses += 1;
+            fetch.sender.take_if(|sender| Some(&*sender) == silent);
+            let factor = match fetch.misses.checked_sub(POLLS_MAX) {
+                None => 1 + fetch.misses / 4,
+                Some(backoffs) => 4 << backoffs.min(10),
+            };
+            let at = context.now + jitter.apply((RETRY_DELAY * factor).min(RETRY_DELAY_MAX));
+            fetch.poll_at = at;
+            self.set_stage(owner, Stage::Waiting(at));
+        }
+        owners
+    }
+
+    /// Decides whom to ask next for each fetch whose delay has passed.
+    pub(crate) fn wake(&mut self, context: &mut MembershipContext) {
+        let mut random = None;
+        while let Some(at) = self.next_timeout().filter(|at| *at <= context.now) {
+            for owner in self.owners_to_vec(&Stage::Waiting(at)) {
+                let Fetch { sender, misses, .. } = &self.by_owner[&owner];
+                let is_even = misses.is_multiple_of(2);
+                let stage = match *misses {
+                    ..POLLS_MAX => sender.clone().filter(|_| is_even).map(Stage::Sender),
+                    _ if is_even && context.is_live(&owner) => Some(Stage::Dial(owner.clone())),
+                    _ if is_even && sender.is_some() => sender.clone().map(Stage::Dial),
+                    _ => {
+                        let random = random.get_or_insert_with(|| context.random_live(1).pop());
+                        random.clone().map(Stage::Dial)
+                    }
+                };
+                self.set_stage(&owner, stage.unwrap_or(Stage::AnyConnected));
+            }
+        }
+    }
+}
+
+// Sending.
+impl<T: Wanted> Fetcher<T> {
+    /// Sends the requests that are due, keeping at most one in flight per member.
+    pub(crate) fn send_requests(&mut self, context: &mut MembershipContext, joins: &JoinLinks<'_>) {
+        self.wake(context);
+        // Each step may hand fetches to a later stage, so look up the next stage afresh.
+        let mut next = self.by_stage.keys().next().cloned();
+        while let Some(stage) = next {
+            match &stage {
+                Stage::Sender(peer) | Stage::Dial(peer) if joins.contains_key(peer) => {
+                    self.ask_contact(context, &stage, peer, joins[peer]);
+                }
+                Stage::Sender(peer) => self.ask_sender(context, &stage, peer),
+                Stage::Dial(peer) => self.dial(context, &stage, peer),
+                Stage::AnyConnected => self.poll(context, joins),
+                _ => break,
+            }
+            let mut later = self.by_stage.range(&stage..).map(|(it, _)| it);
+            next = later.find(|it| **it != stage).cloned();
+        }
+    }
+
+    /// Asks a contact point that we're joining through, which a joiner can't reach in any other way.
+    fn ask_contact(
+        &mut self,
+        context: &mut MembershipContext,
+        stage: &Stage,
+        contact: &MemberId,
+        link: LinkId,
+    ) {
+        if T::IS_SERVED_TO_JOINERS && !context.requests.has_on(T::OWNER, link) {
+            self.send(stage, contact, |body| {
+                context.request_on(link, T::OWNER, body)
+            });
+        } else if !T::IS_SERVED_TO_JOINERS && context.links.is_connected(contact) {
+            self.ask(context, stage, contact);
+        }
+    }
+
+    fn ask_sender(&mut self, context: &mut MembershipContext, stage: &Stage, sender: &MemberId) {
+        let is_responsive = !context.requests.is_delayed(T::OWNER, sender);
+        if is_responsive && context.links.is_connected(sender) {
+            return self.ask(context, stage, sender);
+        }
+        for owner in self.owners_to_vec(stage) {
+            let poll_at = self.by_owner[&owner].poll_at;
+            // Nothing can spread until those who heard from the owner itself have fetched it.
+            let stage = if is_responsive && owner == *sender {
+                Stage::Dial(owner.clone())
+            } else if context.now < poll_at {
+                Stage::Waiting(poll_at)
+            } else {
+                Stage::AnyConnected
+            };
+            self.set_stage(&owner, stage);
+        }
+    }
+
+    fn dial(&mut self, context: &mut MembershipContext, stage: &Stage, peer: &MemberId) {
+        if !context.is_live(peer) || context.requests.is_delayed(T::OWNER, peer) {
+            self.retry(context, stage, Some(peer));
+        } else if !context.should_defer_dial(peer) {
+            self.ask(context, stage, peer);
+        }
+    }
+
+    /// Asks a random connected member. If there is none, only one member is dialed at a time, so the
+    /// fetches that pile up during a slow handshake share its connection.
+    fn poll(&mut self, context: &mut MembershipContext, joins: &JoinLinks<'_>) {
+        let stage = &Stage::AnyConnected;
+        let members = context.links.members().map(|(_, peer)| peer);
+        let contacts = joins.keys().copied().filter(|_| T::IS_SERVED_TO_JOINERS);
+        let requests = &context.requests;
+        let peers = members.chain(contacts);
+        let peers: Vec<_> = peers
+            .filter(|peer| !requests.is_delayed(T::OWNER, peer))
+            .collect();
+        let free = peers
+            .iter()
+            .filter(|peer| requests.has_slot(T::OWNER, peer, T::REQUESTS_MAX));
+        if let Some(peer) = free.choose(&mut context.rng).map(|peer| (*peer).clone()) {
+            match joins.get(&peer) {
+                Some(link) => self.ask_contact(context, stage, &peer, *link),
+                None => self.ask(context, stage, &peer),
+            }
+        } else if peers.is_empty() && !requests.is_dialing(T::OWNER) {
+            let owners = self.owners_to_vec(stage);
+            let sender = owners.iter().find_map(|owner| self.sender(owner)).cloned();
+            let Some(peer) = sender.or_else(|| context.random_live(1).pop()) else {
+                self.retry(context, stage, None);
+                return;
+            };
+            if !joins.contains_key(&peer) {
+                self.dial(context, stage, &peer);
+            }
+        }
+    }
+
+    fn ask(&mut self, context: &mut MembershipContext, stage: &Stage, peer: &MemberId) {
+        if context.requests.has_slot(T::OWNER, peer, T::REQUESTS_MAX) {
+            self.send(stage, peer, |body| {
+                context.request(peer, T::OWNER, body, context.deadline())
+            });
+        }
+    }
+
+    /// Sends one request for the fetches in `stage`. The peer's own fetch goes first, so that no
+    /// number of other records can delay its refutation.
+    fn send(&mut self, stage: &Stage, peer: &MemberId, send: impl FnOnce(Request) -> RequestId) {
+        let own = self.by_stage[stage].get(peer);
+        let others = self.owners(stage).filter(|owner| *owner != peer);
+        let batch: Vec<_> = (own.into_iter().chain(others))
+            .take(T::BATCH_LEN_MAX)
+            .map(|owner| (owner, &self.by_owner[owner].wanted))
+            .collect();
+        let request = send(T::request(&batch));
+        let owners: Vec<_> = batch.into_iter().map(|(owner, _)| owner.clone()).collect();
+        for owner in &owners {
+            self.set_stage(owner, Stage::Requested(request));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;
