@@ -1,4 +1,5 @@
 use super::*;
+use crate::links::STALL_TIMEOUT;
 use crate::tests::{NOW, add_member, dials, make_slow, node, record};
 use crate::wire::frame::{Frame, Reply};
 use crate::{Membership, MembershipOutput};
@@ -160,6 +161,19 @@ fn sender_cannot_take_every_turn() {
         sent.extend(fixture.send_after_delay());
     }
     assert!(sent.contains(&"b [1]".to_owned()), "{sent:?}");
+}
+
+#[test]
+fn reply_lost_after_ack_delays_the_fetch() {
+    let mut fixture = Fixture::new(&["a"], &[]);
+    fixture.start("x", 1, "a");
+    fixture.send_now();
+    let context = &mut fixture.node.context;
+    context.links_mut().record_ack(LinkId::accepted(0));
+    assert_eq!(context.requests.next_timeout(), Some(NOW + STALL_TIMEOUT));
+    context.now = NOW + STALL_TIMEOUT;
+    context.requests_mut().handle_timeout();
+    assert!(context.requests.is_delayed(Item::OWNER, &id("a")));
 }
 
 #[test]
