@@ -21,7 +21,7 @@ use std::time::Duration;
 use rand::RngExt;
 use rand_pcg::Pcg64;
 
-use super::refusal_backoffs::RefusalBackoffs;
+use super::table::AddressTable;
 use crate::cluster::LostMember;
 use phalanx_common::Timestamp;
 use phalanx_gossip::member::MemberId;
@@ -59,8 +59,6 @@ struct DeadMember {
     addr: SocketAddr,
     cause: DeathCause,
     at: Timestamp,
-    /// When we last tried the address, or when the member died if we haven't yet.
-    tried_at: Timestamp,
     /// How long after the death to make the next early attempt, or `None` if we won't make any
     /// more.
     early: Option<Duration>,
@@ -88,7 +86,6 @@ impl AddressBook {
             addr,
             cause,
             at: now,
-            tried_at: now,
             early: dials_early.then_some(EARLY_FIRST),
         });
         if self.deaths.len() > ADDRESS_BOOK_LEN_MAX {
@@ -115,26 +112,24 @@ impl AddressBook {
 
     /// Picks the dead members to try in this round. `live` is the number of live members.
     pub(super) fn choose(
-        &mut self,
+        &self,
         now: Timestamp,
         live: usize,
-        backoffs: &RefusalBackoffs,
+        table: &AddressTable,
         is_attempting: impl Fn(SocketAddr) -> bool,
     ) -> Vec<(SocketAddr, LostMember)> {
         let deaths = self.deaths.iter();
         let (exited, silent): (Vec<_>, Vec<_>) = deaths
-            .filter(|death| !backoffs.is_backing_off(now, death.addr))
+            .filter(|death| !table.is_backing_off(now, death.addr))
             .partition(|death| death.cause == DeathCause::ProcessExited);
         let latest = silent.iter().rfind(|death| !is_attempting(death.addr));
         let latest = latest.filter(|_| silent.len() >= live);
         // `max_by_key` returns the last maximum, so ties go to the most recent death.
-        let overdue = [&silent, &exited].map(|it| it.iter().max_by_key(|death| death.overdue(now)));
+        let overdue =
+            [&silent, &exited].map(|it| it.iter().max_by_key(|death| death.overdue(now, table)));
         let chosen = latest.into_iter().chain(overdue.into_iter().flatten());
         let mut chosen: Vec<_> = chosen.map(|it| (it.addr, it.member.clone())).collect();
         chosen.dedup();
-        for (addr, _) in &chosen {
-            self.record_attempt(now, *addr);
-        }
         chosen
     }
 
@@ -145,18 +140,14 @@ impl AddressBook {
             .iter_mut()
             .filter(is_due)
             .map(|death| {
-                death.tried_at = now;
                 death.skip_early(now);
                 (death.addr, death.member.clone())
             })
             .collect()
     }
 
-    /// Notes that `addr` is being dialed, so that other addresses get their turn first.
-    pub(super) fn record_attempt(&mut self, now: Timestamp, addr: SocketAddr) {
-        for death in self.deaths.iter_mut().filter(|death| death.addr == addr) {
-            death.tried_at = now;
-        }
+    pub(super) fn addrs(&self) -> impl Iterator<Item = SocketAddr> {
+        self.deaths.iter().map(|death| death.addr)
     }
 
     /// Returns when the next early redial is due.
@@ -194,9 +185,10 @@ impl DeadMember {
     }
 
     /// Returns the time since the last attempt as a percentage of the time since the death.
-    fn overdue(&self, now: Timestamp) -> u128 {
+    fn overdue(&self, now: Timestamp, table: &AddressTable) -> u128 {
+        let tried_at = table.tried_at(self.addr).max(self.at);
         let age = now.saturating_since(self.at) + Duration::from_secs(1);
-        100 * now.saturating_since(self.tried_at).as_millis() / age.as_millis()
+        100 * now.saturating_since(tried_at).as_millis() / age.as_millis()
     }
 }
 
@@ -306,11 +298,14 @@ mod tests {
             9,
             &mut rng,
         );
+        let mut table = AddressTable::default();
         let mut tries = Vec::new();
         for _ in 0..100 {
             now += ROUND;
-            let chosen = book.choose(now, 100, &RefusalBackoffs::default(), |_| false);
-            tries.extend(chosen.iter().map(|(addr, _)| addr.port()));
+            for (addr, _) in book.choose(now, 100, &table, |_| false) {
+                table.row_mut(addr).tried_at = now;
+                tries.push(addr.port());
+            }
         }
         let recent = tries.iter().filter(|port| **port == 99).count();
         assert!(
@@ -335,7 +330,7 @@ mod tests {
         }
         for _ in 0..10 {
             now += ROUND;
-            let chosen = book.choose(now, 9, &RefusalBackoffs::default(), |_| false);
+            let chosen = book.choose(now, 9, &AddressTable::default(), |_| false);
             assert_eq!(chosen.len(), 2, "an exited member should be dialed too");
             assert_eq!(chosen[0].0, addr(1));
         }
@@ -344,8 +339,8 @@ mod tests {
     #[test]
     fn smaller_side_also_dials_latest_silent_member() {
         for (live, expected) in [(2, vec![addr(9), addr(1)]), (11, vec![addr(1)])] {
-            let (mut book, now) = after_deaths(10, EarlyDials::None);
-            let chosen = book.choose(now, live, &RefusalBackoffs::default(), |to| to == addr(10));
+            let (book, now) = after_deaths(10, EarlyDials::None);
+            let chosen = book.choose(now, live, &AddressTable::default(), |to| to == addr(10));
             let (chosen, _): (Vec<_>, Vec<_>) = chosen.into_iter().unzip();
             assert_eq!(chosen, expected, "{live} live members");
         }

@@ -25,7 +25,7 @@ impl Membership {
     pub(crate) fn handle_answered(&mut self, link: LinkId) {
         self.context.links.record_answer(self.context.now, link);
         if let Some(addr) = self.outgoing.addr(link) {
-            self.discovery.record_answer(addr);
+            self.discovery.record_answer(self.context.now, addr);
         }
         if let Some(LinkOwner::MemberDial(id) | LinkOwner::MessageDial(id)) =
             self.context.links.owner(link)

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use super::{NOW, add_member, addr, dials, make_slow, node, outputs, record};
-use crate::discovery::JoinReason;
+use crate::discovery::{JoinOutcome, JoinReason, JoinTarget};
 use crate::*;
 use phalanx_common::RefusalCode;
 use phalanx_gossip::member::{Generation, MemberId};
@@ -34,6 +34,25 @@ fn healer_dials_contact_point_while_another_is_silent() {
     // Once the member has moved, its old address may lead to a separate cluster.
     add_member(&mut node, &record("2", 4, 6));
     assert_eq!(heal(&mut node), [addr(2)]);
+}
+
+#[test]
+fn bootstrap_restarts_if_node_is_alone_again_before_round_ends() {
+    let mut node = node(None);
+    node.join(NOW, &[addr(2).into(), addr(3).into()]);
+    dials(&mut node);
+    // The join through the first address succeeds, but its only member is gone already.
+    let target = JoinTarget::new(addr(2), JoinReason::Contact);
+    node.discovery.handle_join_ended(
+        &mut node.context,
+        &node.identities,
+        &target,
+        JoinOutcome::Joined,
+    );
+    node.run_to_quiescence();
+    node.discovery.resume_if_alone(&mut node.context);
+    let mut steps = std::iter::from_fn(|| node.discovery.advance_bootstrap(&mut node.context));
+    assert_eq!(steps.next().map(|lookups| lookups.len()), Some(2));
 }
 
 #[test]
@@ -82,10 +101,10 @@ fn busy_contact_point_does_not_cancel_backoff() {
             dialed.push((to, node.context.now));
         }
     }
-    for addr in [busy, closed] {
+    for (addr, first_retry) in [(busy, 100), (closed, 625)] {
         let times = dialed.iter().filter(|(to, _)| *to == addr);
         let times: Vec<_> = times.map(|(_, at)| at.saturating_since(NOW)).collect();
         assert!(times.len() <= 11, "{addr} got {} dials", times.len());
-        assert!(times[1] <= Duration::from_millis(100), "{times:?}");
+        assert!(times[1] <= Duration::from_millis(first_retry), "{times:?}");
     }
 }
