@@ -29,13 +29,10 @@
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::fmt;
 use std::time::Duration;
 
-use serde::{Deserialize, Serialize};
-
 use crate::context::MembershipContext;
-use crate::interface::LinkId;
+use crate::interface::{LinkId, QuorumStatus};
 use crate::requests::RequestOwner;
 use crate::wire::frame::{Frame, Request};
 use phalanx_common::{RefusalCode, Timestamp};
@@ -53,44 +50,6 @@ const _: () = assert!(
     PROBE_INTERVAL.as_millis() * (PROBES_MAX as u128 - 1) + 250 == ACK_AGE_MAX.as_millis(),
     "the last probe's acks must have 250 ms to arrive before the first probe's acks expire"
 );
-
-/// Whether a node can reach a majority of the voters.
-///
-/// Don't use this as a lock: for up to 4.5 seconds after a partition begins, both sides may believe
-/// they are in the majority.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
-#[non_exhaustive]
-pub enum QuorumStatus {
-    /// A majority of the voters are responding.
-    Majority,
-    /// The node has had time to probe the voters, but can't reach a majority.
-    Minority,
-    /// The node can't tell, because it has just started, has just resumed from a pause, or has no
-    /// voters configured.
-    ///
-    /// Applications should hold on to existing work but avoid taking on more.
-    #[default]
-    Unknown,
-}
-
-impl QuorumStatus {
-    /// Returns the lowercase name used in JSON and scenario files.
-    #[must_use]
-    pub const fn as_str(self) -> &'static str {
-        match self {
-            Self::Majority => "majority",
-            Self::Minority => "minority",
-            Self::Unknown => "unknown",
-        }
-    }
-}
-
-impl fmt::Display for QuorumStatus {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.pad(self.as_str())
-    }
-}
 
 /// A quorum status along with the voter counts behind it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -169,7 +128,7 @@ impl QuorumTracker {
     }
 
     /// Returns when to wake up for the next probe or for the acks to expire, whichever comes first.
-    /// Drivers only read the status after an input, so they would otherwise miss the expiry.
+    /// The status is only reported after an input, so the expiry would otherwise be missed.
     pub(crate) fn next_timeout(&self, now: Timestamp) -> Option<Timestamp> {
         let expires_at = self.quorum_at.map(|at| at + ACK_AGE_MAX);
         let expires_at = expires_at.filter(|at| *at > now);

@@ -10,8 +10,7 @@ mod fault_injection;
 pub(crate) mod live_view;
 pub(crate) mod member_changes;
 mod ownership;
-pub(crate) mod quorum;
-pub(crate) mod reachability;
+pub(crate) mod status;
 pub(crate) mod status_receiver;
 
 use std::panic::Location;

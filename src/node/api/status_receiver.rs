@@ -9,6 +9,7 @@ use super::node::Node;
 use super::traced_wait;
 use crate::error::NodeStopped;
 use crate::state::shared::{NodeState, NodeStatus, wait_stopped};
+use crate::state::status::StatusPublisher;
 
 /// Watches one of a node's statuses for changes. Created by [`Node::watch_quorum`] and
 /// [`Node::watch_reachability`].
@@ -34,22 +35,18 @@ pub struct StatusReceiver<T> {
     latest: watch::Receiver<T>,
     progress: watch::Receiver<NodeStatus>,
     shared: Weak<NodeState>,
-    /// What remains of a status that was published before a suspension.
     after_suspension: fn(T) -> T,
 }
 
 impl<T: Copy> StatusReceiver<T> {
-    pub(super) fn new(
-        shared: &Arc<NodeState>,
-        mut latest: watch::Receiver<T>,
-        after_suspension: fn(T) -> T,
-    ) -> Self {
+    pub(super) fn new(shared: &Arc<NodeState>, publisher: &StatusPublisher<T>) -> Self {
+        let mut latest = publisher.subscribe();
         latest.mark_changed();
         Self {
             latest,
             progress: shared.status.subscribe(),
             shared: Arc::downgrade(shared),
-            after_suspension,
+            after_suspension: publisher.after_suspension,
         }
     }
 

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use super::{LinkId, PeerInfo};
+use super::{LinkId, PeerInfo, QuorumStatus, Reachability};
 use crate::interface::{ContactPoint, Event};
 use crate::wire::frame::{Frame, PeerCheckFailure};
 use crate::wire::hello::{ConnectionSide, SignedIdentity};
@@ -87,6 +87,10 @@ pub enum MembershipOutput {
         /// Which transports may be used.
         transport: TransportChoice,
     },
+    /// The quorum status has changed. It is initially [`QuorumStatus::Unknown`].
+    Quorum(QuorumStatus),
+    /// The node's reachability has changed. It is initially [`Reachability::Unknown`].
+    Reachability(Reachability),
     /// Resolve a contact point and pass all of its addresses to
     /// [`crate::Membership::handle_resolved`].
     Resolve(ContactPoint),
