@@ -131,7 +131,7 @@ impl KeyExchangeFixture {
         };
         let security = self.security();
         let runtime = self.hosts.runtime("dialer");
-        let node = handshake::dial(addr.into(), &*runtime, &security, TIMEOUT);
+        let node = handshake::dial(addr.into(), &*runtime, &security, TIMEOUT, async {});
         let (secured, _peer) = tokio::join!(node, peer);
         secured.unwrap().session.unwrap()
     }

@@ -7,7 +7,7 @@ use std::task::{Context, Poll};
 use quinn::SendStream;
 use tokio::io::AsyncWrite;
 
-use super::QuicConnection;
+use super::connection::QuicConnection;
 
 /// A send stream that takes priority over all byte streams.
 ///
