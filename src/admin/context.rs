@@ -28,7 +28,7 @@ pub(super) struct AdminState {
 impl AdminState {
     pub(super) fn new(node: Node, config: Arc<ReloadableConfig>) -> Self {
         let generation = node.local().record().generation.get();
-        let has_tls = AdminHandle::new(&node).has_tls();
+        let has_tls = AdminHandle::new(&node).snapshot().has_tls();
         Self {
             node,
             event_log: EventLog::new(generation, has_tls),

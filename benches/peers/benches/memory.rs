@@ -82,7 +82,8 @@ async fn bytes_per_end(
 
 fn connections(node: &Node) -> usize {
     phalanx_node::AdminHandle::new(node)
-        .stats()
+        .snapshot()
+        .stats
         .messaging
         .connections
 }

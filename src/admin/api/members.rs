@@ -19,25 +19,24 @@ use crate::responses::{
     RefusalView, SuspicionView, TopologyView,
 };
 use phalanx_gossip::member::MemberId;
-use phalanx_node::AdminHandle;
+use phalanx_node::{AdminHandle, NodeSnapshot};
 use phalanx_protocol::ForgetError;
 
 pub(super) async fn list(State(context): State<Arc<AdminState>>) -> Response {
-    let admin = AdminHandle::new(&context.node);
-    let members = context.node.members();
-    // The local node is always listed first.
+    let snapshot = AdminHandle::new(&context.node).snapshot();
     let own = MemberView {
-        cluster: Some(admin.cluster().into()),
-        quorum: quorum(&admin),
-        reachability: Some(context.node.reachability()),
-        ..MemberView::new(&members[0], true)
+        cluster: Some(snapshot.cluster.clone().into()),
+        quorum: quorum(&snapshot),
+        reachability: Some(snapshot.reachability),
+        ..MemberView::new(snapshot.local(), true)
     };
+    let members = snapshot.members;
     let others = (1..members.len()).map(move |index| MemberView::new(&members[index], false));
     json_array(once(own).chain(others))
 }
 
-fn quorum(admin: &AdminHandle<'_>) -> Option<QuorumView> {
-    Some(QuorumView::new(admin.quorum_count()?, admin.live_voters()))
+fn quorum(snapshot: &NodeSnapshot) -> Option<QuorumView> {
+    Some(QuorumView::new(snapshot.quorum?, snapshot.live_voters()))
 }
 
 #[derive(Deserialize)]
@@ -62,11 +61,12 @@ pub(super) async fn topology(State(context): State<Arc<AdminState>>) -> Json<Top
     let node = &context.node;
     let admin = AdminHandle::new(node);
     let mut connections: BTreeMap<MemberId, Vec<ConnectionView>> = BTreeMap::new();
-    for connection in AdminHandle::new(node).connections() {
+    for connection in admin.connections() {
         let to = connections.entry(connection.member.clone()).or_default();
         to.push(connection.into());
     }
-    let members = node.members();
+    let snapshot = admin.snapshot();
+    let members = &snapshot.members;
     // Skip the local node, which is always listed first.
     let live = members
         .iter()
@@ -84,16 +84,16 @@ pub(super) async fn topology(State(context): State<Arc<AdminState>>) -> Json<Top
         is_listed.then(|| (member.id().to_string(), metadata.version))
     });
     Json(TopologyView {
-        observer: node.local().id().to_string(),
-        cluster: admin.cluster().into(),
-        tls: admin.has_tls(),
-        quorum: quorum(&admin),
-        reachability: Some(node.reachability()),
-        cluster_size: admin.cluster_size(),
+        observer: node.id().to_string(),
+        cluster: snapshot.cluster.clone().into(),
+        tls: snapshot.has_tls(),
+        quorum: quorum(&snapshot),
+        reachability: Some(snapshot.reachability),
+        cluster_size: snapshot.expected_brokers(),
         links: links.collect(),
         suspicions: suspicions.map(SuspicionView::from).collect(),
         metadata_versions: metadata_versions.collect(),
-        members: MemberView::all(&members),
+        members: MemberView::all(members),
     })
 }
 
@@ -105,11 +105,10 @@ pub(super) async fn connections(
 }
 
 pub(super) async fn refusals(State(context): State<Arc<AdminState>>) -> Json<Vec<RefusalView>> {
-    let admin = AdminHandle::new(&context.node);
-    let refusals = admin.refusals();
-    let has_tls = admin.has_tls();
+    let snapshot = AdminHandle::new(&context.node).snapshot();
+    let has_tls = snapshot.has_tls();
     let view = |refusal| RefusalView::new(refusal, has_tls);
-    Json(refusals.into_iter().map(view).collect())
+    Json(snapshot.refusals.into_iter().map(view).collect())
 }
 
 pub(super) async fn check_connectivity(

@@ -11,7 +11,7 @@ use serde::Serialize;
 use tokio::sync::broadcast;
 use tokio::sync::broadcast::error::{RecvError, TryRecvError};
 
-use crate::state::shared::NodeState;
+use crate::state::shared::{NodeState, sorted_members};
 use phalanx_common::Timestamp;
 use phalanx_gossip::swim::Member;
 use phalanx_protocol::Event;
@@ -80,7 +80,7 @@ impl EventStream {
     pub(crate) fn new(shared: Arc<NodeState>) -> Self {
         let core = shared.core();
         let reader = EventReceiver {
-            snapshot: Some(shared.snapshot(&core)),
+            snapshot: Some(sorted_members(&core)),
             events: shared.subscribe(),
             position: shared.position(),
             at: Timestamp::ZERO,
@@ -172,7 +172,7 @@ impl EventReceiver {
                 let core = self.shared.core();
                 let buffered = self.events.len() as u64;
                 self.events = self.events.resubscribe();
-                self.snapshot = Some(self.shared.snapshot(&core));
+                self.snapshot = Some(sorted_members(&core));
                 self.position = self.shared.position();
                 Some(StreamItem::Lagged(count + buffered))
             }

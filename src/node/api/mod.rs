@@ -10,6 +10,7 @@ mod fault_injection;
 pub(crate) mod live_view;
 pub(crate) mod member_changes;
 mod ownership;
+pub(crate) mod snapshot;
 pub(crate) mod status;
 pub(crate) mod status_receiver;
 

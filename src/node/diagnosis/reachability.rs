@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use super::facts::Facts;
 use super::problem::abbreviate;
 use super::{FORGET, Problem, ProblemCode, is_explained_elsewhere, is_locked_out};
+use crate::api::snapshot::NodeSnapshot;
 use phalanx_common::RefusalCode;
 use phalanx_gossip::member::MemberId;
 use phalanx_protocol::{AdmissionWait, RefusalEffect};
@@ -14,13 +14,13 @@ use phalanx_protocol::{AdmissionWait, RefusalEffect};
 const ADMISSION_TIME_MAX: Duration = Duration::from_secs(30);
 
 /// Reports the silent members, apart from those whose silence another problem explains.
-pub(super) fn cut_off(facts: &Facts, unreachable: &BTreeSet<MemberId>) -> Option<Problem> {
-    if is_locked_out(facts) {
+pub(super) fn cut_off(node: &NodeSnapshot, unreachable: &BTreeSet<MemberId>) -> Option<Problem> {
+    if is_locked_out(node) {
         return None;
     }
     // A member that refuses a join is evidently reachable, but a stranger at its address is no sign
     // of it.
-    let refusals = facts.contact_failures.refusals.iter();
+    let refusals = node.contact_failures.refusals.iter();
     let refusals = refusals.filter(|(refusal, effect)| {
         let is_stranger = matches!(
             refusal.code,
@@ -28,18 +28,18 @@ pub(super) fn cut_off(facts: &Facts, unreachable: &BTreeSet<MemberId>) -> Option
         );
         *effect != RefusalEffect::Tolerated
             && !is_stranger
-            && !is_explained_elsewhere(facts, refusal)
+            && !is_explained_elsewhere(node, refusal)
     });
     let refusing: BTreeSet<_> = refusals.map(|(refusal, _)| refusal.peer).collect();
     let mut silent = unreachable.clone();
-    for member in facts
+    for member in node
         .members
         .iter()
         .filter(|it| refusing.contains(&it.addr()))
     {
         silent.remove(member.id());
     }
-    let first_step = if silent.iter().all(|id| facts.distrusted.contains_key(id)) {
+    let first_step = if silent.iter().all(|id| node.distrusted.contains_key(id)) {
         "this node distrusts them, so resolve that problem first"
     } else {
         "check this node's own network and firewall first"
@@ -53,8 +53,8 @@ pub(super) fn cut_off(facts: &Facts, unreachable: &BTreeSet<MemberId>) -> Option
 }
 
 /// Reports a process that is ready, but has yet to be connected for the first time.
-pub(super) fn not_connected(facts: &Facts) -> Option<Problem> {
-    match facts.admission_wait.as_ref().filter(|_| facts.is_ready)? {
+pub(super) fn not_connected(node: &NodeSnapshot) -> Option<Problem> {
+    match node.admission_wait.as_ref().filter(|_| node.has_joined)? {
         AdmissionWait::Listed(awaited) => Some(Problem::new(
             ProblemCode::NotConnected,
             format!(
@@ -68,7 +68,7 @@ pub(super) fn not_connected(facts: &Facts) -> Option<Problem> {
         )),
         // A lone node's failing contact points are a problem of their own.
         AdmissionWait::ConnectedMember
-            if facts.uptime < ADMISSION_TIME_MAX || !facts.contact_failures.is_empty() =>
+            if node.uptime < ADMISSION_TIME_MAX || !node.contact_failures.is_empty() =>
         {
             None
         }

@@ -9,18 +9,16 @@
 //! | module | responsibility |
 //! |---|---|
 //! | `table` | the metric definitions |
-//! | `snapshot` | capturing the data for all metrics in one go |
 //! | `exposition` | the Prometheus formats |
 
 mod exposition;
-mod snapshot;
 mod table;
 
 use phalanx_protocol::{RTT_BUCKET_BOUNDS, RttHistogram};
 
 use crate::api::node::Node;
+use crate::api::snapshot::NodeSnapshot;
 pub use exposition::{CONTENT_TYPE, PrometheusCollector, text};
-pub use snapshot::MetricsSnapshot;
 pub use table::METRICS;
 
 /// A single sample of one of a node's metrics.
@@ -226,7 +224,7 @@ impl Node {
     ///
     /// The metrics are listed in `docs/reference/metrics.md`.
     pub fn metrics(&self) -> impl Iterator<Item = Metric> + use<> {
-        let snapshot = MetricsSnapshot::capture(self);
+        let snapshot = NodeSnapshot::capture(self);
         METRICS.iter().flat_map(move |row| row.metrics(&snapshot))
     }
 

@@ -128,7 +128,7 @@ fn id(node: &Node) -> MemberId {
 }
 
 fn stats(node: &Node) -> MembershipStats {
-    AdminHandle::new(node).stats().membership
+    AdminHandle::new(node).snapshot().stats.membership
 }
 
 /// Forges newer records for a member, each with a different false field and signed by the attacker.

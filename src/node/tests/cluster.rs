@@ -129,7 +129,7 @@ impl ProxiedCluster {
                 is_ok,
                 "the views should converge: {:#?}, refusals: {:?}",
                 self.views(),
-                AdminHandle::new(node).refusals()
+                AdminHandle::new(node).snapshot().refusals
             );
         }
     }
@@ -146,7 +146,8 @@ impl ProxiedCluster {
         wait_until("every node is connected", is_connected, describe).await;
         let probes = |node| {
             AdminHandle::new(node)
-                .stats()
+                .snapshot()
+                .stats
                 .membership
                 .swim
                 .probes_started
@@ -174,7 +175,8 @@ impl ProxiedCluster {
     /// Returns how many datagrams the node at `index` has dropped for any reason.
     pub(super) fn dropped(&self, index: usize) -> u64 {
         let stats = AdminHandle::new(&self.nodes[index])
-            .stats()
+            .snapshot()
+            .stats
             .membership
             .datagrams;
         stats.malformed

@@ -64,7 +64,7 @@ async fn revoked_certificate_is_replaced_despite_objections(mut fixture: NodeFix
     let list = chain.with_extension("revoked");
     fs::write(&list, key_hash(&fs::read_to_string(chain).unwrap())).unwrap();
     replace_ca(&mut fixture, &[&one]).await;
-    let next = AdminHandle::new(&one).certificate_status().unwrap().next;
+    let next = AdminHandle::new(&one).snapshot().certificates.unwrap().next;
     assert_eq!(next.map(|next| next.distrusted_by.len()), Some(1));
 
     let reload = one.reload_tls_with(|tls| tls.revoked_certificates = Some(list));
@@ -95,7 +95,7 @@ async fn slow_host_drops_old_ca_promptly(mut fixture: NodeFixture) {
 
     replace_ca(&mut fixture, &[&two, &one]).await;
     let trusts_old_ca = || {
-        let status = AdminHandle::new(&two).certificate_status().unwrap();
+        let status = AdminHandle::new(&two).snapshot().certificates.unwrap();
         !status.previous_anchors.is_empty()
     };
     assert!(trusts_old_ca());
@@ -141,7 +141,7 @@ impl ExpiringIntermediate {
         fs::write(&fixture.files("2")[0], &self.renewed).unwrap();
         let outcome = with_timeout(self.two.reload_tls()).await.unwrap();
         assert!(outcome.is_renewed);
-        let expiry = |node| AdminHandle::new(node).certificate_status().unwrap();
+        let expiry = |node| AdminHandle::new(node).snapshot().certificates.unwrap();
         until(|| expiry(&self.one).soonest.unwrap().not_after == expiry(&self.two).not_after).await;
     }
 
@@ -235,7 +235,7 @@ async fn untrusted_chain_waits_for_members(fixture: NodeFixture) {
     assert_requests_arrive(&one, &two).await;
 
     install(&fixture, "1", &first, &(old.pem() + &new.pem()));
-    let status = || AdminHandle::new(&two).certificate_status().unwrap();
+    let status = || AdminHandle::new(&two).snapshot().certificates.unwrap();
     until(|| status().next.is_none()).await;
     install(&fixture, "1", &new.issue("node-1"), &new.pem());
     let outcome = with_timeout(one.reload_tls_without_overlap()).await;
@@ -250,7 +250,7 @@ async fn assert_drops_old_ca(
 ) {
     replace_ca(fixture, &[two, one]).await;
     let trusts_old_ca = || {
-        let status = AdminHandle::new(two).certificate_status().unwrap();
+        let status = AdminHandle::new(two).snapshot().certificates.unwrap();
         let mut previous = status.previous_anchors.iter();
         previous.any(|it| it.subject == "CN=ours")
     };
@@ -313,7 +313,13 @@ async fn rare_polls_do_not_keep_old_ca(mut fixture: NodeFixture) {
 
 async fn rejected_edits_do_not_stop_polling(fixture: NodeFixture) {
     let one = fixture.start("1", None).await;
-    let presented = || AdminHandle::new(&one).certificate_status().unwrap().subject;
+    let presented = || {
+        AdminHandle::new(&one)
+            .snapshot()
+            .certificates
+            .unwrap()
+            .subject
+    };
     let renewed = TestCa::new("ours").intermediate("renewed");
     let mut params = CertificateParams::default();
     params.distinguished_name.push(DnType::CommonName, "next");

@@ -31,7 +31,7 @@ fn aborted_inbound_handshake_is_not_a_refusal() {
             stream.shutdown().await?;
             sleep(Duration::from_secs(2)).await;
         }
-        assert_eq!(AdminHandle::new(&node).refusals(), []);
+        assert_eq!(AdminHandle::new(&node).snapshot().refusals, []);
         Ok(())
     });
     let log = fs::read_to_string(file.path()).unwrap();

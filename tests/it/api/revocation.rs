@@ -130,7 +130,8 @@ fn certificates_reload_beside_missing_revocation_file() {
         fs::write(pair.path("1.key"), &renewed.key)?;
         let expiry = || {
             AdminHandle::new(&pair.node)
-                .certificate_status()
+                .snapshot()
+                .certificates
                 .unwrap()
                 .not_after
         };
@@ -193,7 +194,11 @@ fn restart_locks_out_stolen_signing_key() {
             .bind((host.bind_host.parse::<IpAddr>()?, 0).into())?;
         let is_accepted = async |datagram: &[u8]| -> TestResult<bool> {
             let dropped = || {
-                let stats = AdminHandle::new(&pair.node).stats().membership.datagrams;
+                let stats = AdminHandle::new(&pair.node)
+                    .snapshot()
+                    .stats
+                    .membership
+                    .datagrams;
                 assert_eq!(stats.replayed + stats.malformed, 0);
                 stats.bad_tag + stats.unknown_sender
             };
@@ -363,7 +368,8 @@ impl TwoCaPair {
     /// Returns how many datagrams the node has accepted.
     fn accepted(&self) -> u64 {
         AdminHandle::new(&self.node)
-            .stats()
+            .snapshot()
+            .stats
             .membership
             .datagrams
             .received
@@ -376,7 +382,8 @@ impl TwoCaPair {
         assert_eq!(self.node.live().len(), 1);
         let sent = || {
             AdminHandle::new(&self.member)
-                .stats()
+                .snapshot()
+                .stats
                 .membership
                 .datagrams
                 .sent

@@ -186,7 +186,13 @@ impl SoakCluster {
         self.is_idle.send_replace(true);
         let end = Instant::now() + TIMEOUT;
         let usage = loop {
-            let connections = |node| AdminHandle::new(node).stats().messaging.connections;
+            let connections = |node| {
+                AdminHandle::new(node)
+                    .snapshot()
+                    .stats
+                    .messaging
+                    .connections
+            };
             let open: usize = nodes.iter().map(connections).sum();
             let usage = ResourceUsage::now();
             if open == 0 && usage.is_within(limit) {

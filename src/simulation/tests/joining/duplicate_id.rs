@@ -114,7 +114,7 @@ async fn expect_postponed(node: &Node, duplicate: &Node) {
     sleep(secs(60)).await;
     assert!(!sees(node, duplicate) && !sees(duplicate, node));
     assert!(reports_id_in_use(duplicate) && !duplicate.is_ready());
-    let refusals = AdminHandle::new(node).refusals();
+    let refusals = AdminHandle::new(node).snapshot().refusals;
     let busy = refusals.iter().find(|it| it.code == RefusalCode::Busy);
     let attempts = busy.map_or(0, |it| it.count);
     assert!((4..=15).contains(&attempts), "{attempts} attempts");

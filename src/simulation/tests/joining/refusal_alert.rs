@@ -38,7 +38,7 @@ fn health_checks_are_not_refusals() {
                 assert_eq!(stream.read(&mut [0]).await.unwrap_or(0), 0);
             }
             sleep(secs(1)).await;
-            assert_eq!(AdminHandle::new(&node).refusals(), []);
+            assert_eq!(AdminHandle::new(&node).snapshot().refusals, []);
             Ok(())
         });
     }
@@ -63,7 +63,7 @@ fn rolling_restart_causes_only_ignored_refusals() {
             node
         };
         let assert_no_alert = |node: &Node| {
-            for refusal in AdminHandle::new(node).refusals() {
+            for refusal in AdminHandle::new(node).snapshot().refusals {
                 assert!(
                     ignored.contains(refusal.code.as_str()),
                     "the alert should ignore {refusal:?}"

@@ -38,7 +38,7 @@ impl VoterCluster {
 /// Waits until every node in `nodes` can reach all voters.
 async fn wait_for_all_voters(nodes: &[&Node]) -> TestResult<()> {
     let has_all = |node: &&Node| {
-        let count = AdminHandle::new(node).quorum_count();
+        let count = AdminHandle::new(node).snapshot().quorum;
         count.is_some_and(|count| count.responding == count.voters)
     };
     let recovered = async {

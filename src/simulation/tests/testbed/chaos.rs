@@ -256,7 +256,7 @@ fn requests_avoid_stalled_quic_connection() {
             );
             sleep(secs(3)).await;
             assert_eq!(
-                AdminHandle::new(&node).stats().quic_fallbacks,
+                AdminHandle::new(&node).snapshot().stats.quic_fallbacks,
                 1,
                 "the node should have fallen back to TCP by now"
             );

@@ -81,7 +81,14 @@ async fn handshake_flood_disturbs_no_connection_or_probe(fixture: NodeFixture) {
         before.iter().all(|link| after.contains(link)),
         "existing connections should survive, but {before:?} became {after:?}"
     );
-    let failed = nodes.map(|node| AdminHandle::new(node).stats().membership.swim.probes_failed);
+    let failed = nodes.map(|node| {
+        AdminHandle::new(node)
+            .snapshot()
+            .stats
+            .membership
+            .swim
+            .probes_failed
+    });
     assert_eq!(failed, [0, 0]);
 }
 
@@ -135,7 +142,8 @@ fn links(nodes: &[&Node]) -> Vec<(SocketAddr, bool)> {
 
 fn probes(node: &Node) -> u64 {
     AdminHandle::new(node)
-        .stats()
+        .snapshot()
+        .stats
         .membership
         .swim
         .round_trips

@@ -42,11 +42,26 @@ async fn requests_reach_member_restarted_at_new_address(fixture: NodeFixture) {
     let _here = one.messenger().handle("echo", echo);
     let back = send_request(&two, "1", "echo", "y").await;
     assert_eq!(back.unwrap(), "y");
-    assert_eq!(AdminHandle::new(&one).stats().messaging.connections, 1);
+    assert_eq!(
+        AdminHandle::new(&one)
+            .snapshot()
+            .stats
+            .messaging
+            .connections,
+        1
+    );
     two.leave(TIMEOUT).await;
     let gone = call().await;
     assert_eq!(gone, Err(MessageError::NotAMember));
-    until(|| AdminHandle::new(&one).stats().messaging.connections == 0).await;
+    until(|| {
+        AdminHandle::new(&one)
+            .snapshot()
+            .stats
+            .messaging
+            .connections
+            == 0
+    })
+    .await;
 }
 
 /// While the node waits for a dead member to acknowledge its leave, errors must make clear which of
@@ -126,7 +141,15 @@ async fn credential_rotation_fails_no_request(mut fixture: NodeFixture) {
         with_timeout(caller).await.unwrap();
     }
     // Connections that used the old certificates get closed.
-    until(|| AdminHandle::new(&nodes[0]).stats().messaging.connections <= 4).await;
+    until(|| {
+        AdminHandle::new(&nodes[0])
+            .snapshot()
+            .stats
+            .messaging
+            .connections
+            <= 4
+    })
+    .await;
     let _who = nodes[0]
         .messenger()
         .handle("who", async |request: phalanx::Request| {
@@ -161,16 +184,37 @@ async fn idle_connection_closes_and_reopens_on_demand(fixture: NodeFixture) {
     for _ in 0..3 {
         let reply = send_request(&one, "2", "echo", "x").await;
         assert_eq!(reply.unwrap(), "x");
-        until(|| AdminHandle::new(&one).stats().messaging.connections == 0).await;
-        until(|| AdminHandle::new(&two).stats().messaging.connections == 0).await;
-        let bytes = AdminHandle::new(&one).stats().messaging.bytes_out;
+        until(|| {
+            AdminHandle::new(&one)
+                .snapshot()
+                .stats
+                .messaging
+                .connections
+                == 0
+        })
+        .await;
+        until(|| {
+            AdminHandle::new(&two)
+                .snapshot()
+                .stats
+                .messaging
+                .connections
+                == 0
+        })
+        .await;
+        let bytes = AdminHandle::new(&one).snapshot().stats.messaging.bytes_out;
         assert!(
             bytes > before,
             "the total should include closed connections"
         );
         before = bytes;
     }
-    let suspected = AdminHandle::new(&one).stats().membership.swim.probes_failed;
+    let suspected = AdminHandle::new(&one)
+        .snapshot()
+        .stats
+        .membership
+        .swim
+        .probes_failed;
     assert_eq!(suspected, 0);
 }
 

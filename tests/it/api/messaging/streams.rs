@@ -77,8 +77,8 @@ async fn stream_supports_half_close(fixture: NodeFixture) {
     let refused = open(&one, "2", "full").await.err();
     let message = "queue full".to_owned();
     assert_eq!(refused, Some(MessageError::handler_failed(message)));
-    until(|| AdminHandle::new(&one).stats().messaging.streams == 0).await;
-    until(|| AdminHandle::new(&two).stats().messaging.streams == 0).await;
+    until(|| AdminHandle::new(&one).snapshot().stats.messaging.streams == 0).await;
+    until(|| AdminHandle::new(&two).snapshot().stats.messaging.streams == 0).await;
 }
 
 async fn stream_reset_reaches_peer_with_code(fixture: NodeFixture) {
@@ -138,8 +138,8 @@ async fn dropped_stream_resets_remote_end(fixture: NodeFixture) {
         pairs.push((local, remote));
     }
     drop(pairs);
-    until(|| AdminHandle::new(&one).stats().messaging.streams == 0).await;
-    until(|| AdminHandle::new(&two).stats().messaging.streams == 0).await;
+    until(|| AdminHandle::new(&one).snapshot().stats.messaging.streams == 0).await;
+    until(|| AdminHandle::new(&two).snapshot().stats.messaging.streams == 0).await;
 }
 
 /// One stream carries many windows' worth of data while another on the same connection is stalled
@@ -191,7 +191,14 @@ async fn stalled_stream_does_not_block_others(fixture: NodeFixture) {
     drop(unread);
     let written = with_timeout(filler).await.unwrap();
     assert!(written < FILL_LEN / 8, "too much buffered: {written} bytes");
-    assert_eq!(AdminHandle::new(&one).stats().messaging.connections, 1);
+    assert_eq!(
+        AdminHandle::new(&one)
+            .snapshot()
+            .stats
+            .messaging
+            .connections,
+        1
+    );
 }
 
 /// The last bytes are still in flight when the node starts to leave.
@@ -230,7 +237,11 @@ async fn node_can_open_stream_to_itself(fixture: NodeFixture) {
         .unwrap();
     assert_eq!(text, "to myself");
     assert_eq!(
-        AdminHandle::new(&one).stats().messaging.connections,
+        AdminHandle::new(&one)
+            .snapshot()
+            .stats
+            .messaging
+            .connections,
         0,
         "a local stream should need no connection"
     );

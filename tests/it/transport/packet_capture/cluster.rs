@@ -209,7 +209,7 @@ async fn exchange_messages(nodes: &[Node]) {
             stream.finish().unwrap();
             assert_eq!(stream.read_bytes().await.unwrap(), None);
         }
-        let stats = AdminHandle::new(node).stats().messaging;
+        let stats = AdminHandle::new(node).snapshot().stats.messaging;
         assert_eq!(stats.connections, 2);
     }
 }
