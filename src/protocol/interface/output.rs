@@ -42,13 +42,12 @@ pub enum MembershipOutput {
     },
     /// Flush a connection's queued frames and close it. There's no need to report the closure.
     Close(LinkId),
-    /// A dial started by [`crate::Membership::connect`] has failed. Notify any callers waiting for
-    /// it.
+    /// A call to [`crate::Membership::connect`] has failed. Notify any callers waiting for it.
     ConnectFailed {
-        /// The id returned by `connect`.
-        link: LinkId,
-        /// Why the dial failed.
-        code: RefusalCode,
+        /// The id that was passed to `connect`.
+        member: MemberId,
+        /// Why there is no connection.
+        error: ConnectError,
     },
     /// Deliver an event to the application.
     Event(Event),
@@ -132,6 +131,18 @@ pub enum MembershipOutput {
 
 /// Outputs that the driver has yet to poll.
 pub(crate) type Outbox = VecDeque<MembershipOutput>;
+
+/// Why [`crate::Membership::connect`] didn't yield a message connection.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ConnectError {
+    /// The id doesn't belong to a live member, or is this node's own.
+    NotAMember,
+    /// The member couldn't be reached, or either node refused the connection.
+    ///
+    /// The code is [`RefusalCode::JoinFirst`] if this node isn't running, and [`RefusalCode::Busy`]
+    /// if it already has [`MESSAGE_LINKS_MAX`](crate::MESSAGE_LINKS_MAX) connections to the member.
+    Failed(RefusalCode),
+}
 
 /// The transports that a driver may use for a dial.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -27,9 +27,7 @@ pub(crate) use handshake::{
 #[cfg(test)]
 pub(crate) use owner::DIAL_BACK_TIMEOUT;
 pub(crate) use owner::{ClosedLink, LinkClosure, LinkOwner};
-pub use table::{
-    ConnectError, HedgeTimer, LinkTable, MESSAGE_LINKS_MAX, RoundTrips, STALL_TIMEOUT,
-};
+pub(crate) use table::{Hedge, LIVENESS_PING, LinksMut, timeout_floor};
 #[cfg(test)]
 pub(crate) use table::{LINKS_MAX, QUEUED_BODIES_MAX, UNAUTHENTICATED_MAX};
-pub(crate) use table::{LIVENESS_PING, LinksMut, timeout_floor};
+pub use table::{LinkTable, MESSAGE_LINKS_MAX, RoundTrips, STALL_TIMEOUT};

@@ -22,8 +22,9 @@ use phalanx_gossip::member::MemberId;
 impl Membership {
     /// Stops treating a dial as silent. If the handshake is slow from here on, one of the two nodes
     /// is probably busy, and more dials would only add to its load.
-    pub(crate) fn handle_answered(&mut self, link: LinkId) {
-        self.context.links.record_answer(self.context.now, link);
+    pub(crate) fn handle_answered(&mut self, link: LinkId, is_over_tcp: bool) {
+        let now = self.context.now;
+        self.context.links.record_progress(now, link, is_over_tcp);
         if let Some(addr) = self.outgoing.addr(link) {
             self.discovery.record_answer(self.context.now, addr);
         }
@@ -39,7 +40,7 @@ impl Membership {
         if !link.is_dialed() {
             return self.context.links_mut().handle_accepted(link, opened);
         }
-        self.handle_answered(link);
+        self.handle_answered(link, false);
         let context = &mut self.context;
         let Some(purpose) = context.links.owner(link).and_then(LinkOwner::purpose) else {
             // We've given up on the dial in the meantime.
@@ -330,7 +331,7 @@ impl Membership {
                 }
             }
             LinkOwner::MessageDial(id) => {
-                context.emit(MembershipOutput::ConnectFailed { link, code });
+                context.links_mut().fail_message_dial(link, id, code);
                 if let RefusalCode::Unreachable | RefusalCode::HandshakeTimeout = code {
                     self.failures.record(context, id, Exchange::MessageDial);
                 }

@@ -20,7 +20,7 @@
 //! | [`LocalHealth`] | mainly missing acks | how often to probe, and the base timeouts | A node that is cut off has no round trips to measure. |
 //! | [`LateAcks`] | the longest recent probe round trip to any member | how much longer to wait, and whether to put off optional work | Overload can delay acks far beyond what the bounded health score allows for. |
 //! | `RoundTrips` | the shorter of two round trips to one member, over a connection | when that connection has stalled | It must track a single member, and ignore a single delay. |
-//! | `HedgeTimer` | one dial's progress | when to dial again | A dial has no round trips yet, so this uses fixed delays. |
+//! | `Dial::hedge` | one dial's progress | when to dial again | A dial has no round trips yet, so this uses fixed delays. |
 
 use std::time::Duration;
 

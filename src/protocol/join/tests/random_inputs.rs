@@ -47,7 +47,7 @@ fn interfere(world: &mut AdmissionNetwork, rng: &mut Pcg64) {
     let link = links.choose(rng).copied().unwrap_or(LinkId::dialed(0));
     match rng.random_range(0..200) {
         0..40 => world.start_join(n, peer),
-        40..50 => drop(world.with(n, |node| node.connect(now, &peer_id))),
+        40..50 => world.with(n, |node| node.connect(now, &peer_id)),
         50..60 => drop(world.with(n, |node| node.context.links_mut().dial_member(&peer_id))),
         60..110 => {
             let mut frames = example_frames();

@@ -51,7 +51,8 @@ impl LinksMut<'_> {
     pub(crate) fn handle_bye(&mut self, link: LinkId) {
         let open = self.table.member_link(link);
         if let Some(open) = open.filter(|_| link.is_dialed()) {
-            self.table.closed_by.insert(open.peer.clone());
+            let peer = open.peer.clone();
+            self.table.history.entry(peer).or_default().has_closed_link = true;
         }
         self.close(link, LinkClosure::Bye);
     }
@@ -118,7 +119,8 @@ impl LinkTable {
     fn has_room_for(&self, id: &MemberId) -> bool {
         // A member that closed our last connection is probably at its limit, and would have to
         // close another connection to make room for us.
-        if self.closed_by.contains(id) && self.members().count() >= MONITORED_MAX / 2 {
+        let has_closed_link = self.history.get(id).is_some_and(|it| it.has_closed_link);
+        if has_closed_link && self.members().count() >= MONITORED_MAX / 2 {
             return false;
         }
         self.members().count() < MONITORED_MAX
@@ -141,7 +143,7 @@ mod tests {
     fn closed_connection_is_redialed_only_when_few_remain() {
         let id = |name: &str| MemberId::new(name).unwrap();
         let mut table = LinkTable::default();
-        table.closed_by.insert(id("full"));
+        table.update_history(&id("full"), |history| history.has_closed_link = true);
         for open in 0..=MONITORED_MAX {
             assert_eq!(table.has_room_for(&id("full")), open < MONITORED_MAX / 2);
             assert_eq!(table.has_room_for(&id("other")), open < MONITORED_MAX);
