@@ -3,8 +3,9 @@
 use std::marker::PhantomData;
 use std::ops::Deref;
 
-use crate::value::kind::{SettingValue, ValueKind};
-use crate::value::typed::ValueType;
+use crate::value::kind::ValueKind;
+use crate::value::parsed::{SettingValue, Typed};
+use crate::value::types::{ValueParser, ValueType};
 use phalanx_gossip::member::Role;
 
 /// A handle for reading a setting with [`ResolvedSettings::get`](crate::ResolvedSettings::get).
@@ -14,8 +15,7 @@ use phalanx_gossip::member::Role;
 #[derive(Debug)]
 pub struct Row<T, S = Defaulted> {
     pub(super) spec: SettingSpec,
-    convert: fn(&SettingValue) -> Option<T>,
-    shape: PhantomData<S>,
+    read_as: PhantomData<(T, S)>,
 }
 
 /// The untyped part of a [`Row`], for code that treats all settings alike.
@@ -27,6 +27,7 @@ pub struct SettingSpec {
     pub name: &'static str,
     /// The value's type, or the element type for a list.
     pub kind: ValueKind,
+    pub(crate) parser: &'static dyn ValueParser,
     /// Whether the setting takes a list of values.
     pub is_list: bool,
     /// A one-line description.
@@ -159,13 +160,17 @@ impl<T> Row<T, Optional> {
         group: Group,
         help: &'static str,
         name: &'static str,
-        value: ValueType<T>,
-    ) -> Self {
+        value: &'static ValueType<T>,
+    ) -> Self
+    where
+        T: Typed,
+    {
         Self {
             spec: SettingSpec {
                 group,
                 name,
                 kind: value.kind,
+                parser: value,
                 is_list: false,
                 help,
                 inline: None,
@@ -176,8 +181,7 @@ impl<T> Row<T, Optional> {
                 sensitivity: None,
                 works_without_tls: false,
             },
-            convert: value.convert,
-            shape: PhantomData,
+            read_as: PhantomData,
         }
     }
 
@@ -201,8 +205,7 @@ impl<T> Row<T, Optional> {
     const fn reshape<S>(self) -> Row<T, S> {
         Row {
             spec: self.spec,
-            convert: self.convert,
-            shape: PhantomData,
+            read_as: PhantomData,
         }
     }
 }
@@ -243,10 +246,13 @@ impl<T, S: Shape> Row<T, S> {
         self
     }
 
-    /// Converts values that were parsed for this row.
-    pub(crate) fn read<'v>(&self, values: impl Iterator<Item = &'v SettingValue>) -> S::Of<T> {
-        let convert = |value| (self.convert)(value).expect("a valid value should fit its type");
-        S::collect(values.map(convert))
+    /// Collects values that were parsed for this row.
+    pub(crate) fn read<'v>(&self, values: impl Iterator<Item = &'v SettingValue>) -> S::Of<T>
+    where
+        T: Clone + 'static,
+    {
+        let typed = values.map(|value| value.get().expect("a row should parse its own type"));
+        S::collect(typed.cloned())
     }
 }
 

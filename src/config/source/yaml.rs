@@ -6,11 +6,10 @@
 
 use std::collections::BTreeMap;
 
-use granit_parser::{Event, Parser, ScalarStyle, ScanError, Span, StrInput};
+use granit_parser::{Event, Parser, ScalarStyle, ScanError, Span, StrInput, Tag};
 
 use super::lookalike::{self, SPECIAL_SPACE, is_special_space};
 use crate::origin::FilePosition;
-use phalanx_common::trim_line;
 
 /// A node in a YAML tree.
 #[derive(Clone, Debug)]
@@ -52,101 +51,61 @@ pub struct YamlSyntaxError {
     pub message: String,
 }
 
-/// The maximum size of a tree, in bytes. Aliases count each time they are used.
+/// The maximum size of a configuration file's tree, in bytes.
 const SIZE_MAX: usize = 16 << 20;
 /// The bytes charged for each node, excluding its text.
 const NODE_SIZE: usize = 168;
 const DEPTH_MAX: usize = 64;
 
-/// Parses a file's only non-empty [`document`]. Empty input is parsed as null.
+/// Parses a file's only document, ignoring the empty ones that templates leave around it. Empty
+/// input is parsed as null.
 pub fn parse(text: &str) -> Result<YamlNode, YamlSyntaxError> {
-    let root = YamlTreeBuilder::new(&document(text)).root();
-    root.map_err(|YamlSyntaxError { at, message }| YamlSyntaxError {
-        at,
-        message: lookalike::explain(text, message),
-    })
+    parse_with_limit(text, SIZE_MAX)
 }
 
-/// Returns `text` without the empty documents that templates leave before and after the real one.
-/// Line numbers are preserved.
-#[must_use]
-pub fn document(text: &str) -> String {
-    /// Any input with more events is too large to be accepted.
-    const EVENTS_MAX: usize = 1 << 20;
-    let (mut start, mut end) = (None, None);
-    let mut has_content = false;
-    for event in Parser::new_from_str(text).take(EVENTS_MAX) {
-        match event {
-            Ok((Event::DocumentStart { .. }, span)) if has_content => {
-                end.get_or_insert(span.start);
-            }
-            Ok((Event::DocumentStart { .. }, span)) => start = Some(span.start),
-            Ok((Event::Scalar { value, style, .. }, _)) if is_null(&value, style) => {}
-            // A mapping only has content once it has a key.
-            Ok((Event::Scalar { .. } | Event::SequenceStart { .. }, _)) | Err(_) => {
-                has_content = true;
-                end = None;
-            }
-            Ok(_) => {}
-        }
-    }
-    let [from, to] = [start, end].map(|it| Some(document_offset(&text[..it?.byte_offset()?])));
-    let (from, to) = (from.unwrap_or(0), to.unwrap_or(text.len()));
-    let skipped = text[..from].replace("\r\n", "\n");
-    "\n".repeat(skipped.matches(['\n', '\r']).count()) + &text[from..to]
-}
-
-/// Returns where a document begins, given the text `before` its first token. That is the start of
-/// the line, or of any directives such as `%TAG` above it.
-fn document_offset(before: &str) -> usize {
-    let before = before.trim_end_matches(|c| c != '\n' && c != '\r');
-    let (mut offset, mut line_start) = (before.len(), before.len());
-    for line in before.split_inclusive(['\n', '\r']).rev() {
-        line_start -= line.len();
-        match trim_line(line).chars().next() {
-            Some('%') if !line.starts_with([' ', '\t']) => offset = line_start,
-            Some('#') | None => {}
-            Some(_) => break,
-        }
-    }
-    offset
+/// Like [`parse`], but allows a tree of up to `size_max` bytes, counting each use of an alias.
+pub fn parse_with_limit(text: &str, size_max: usize) -> Result<YamlNode, YamlSyntaxError> {
+    let builder = YamlTreeBuilder {
+        events: Parser::new_from_str(text),
+        anchors: BTreeMap::new(),
+        size: 0,
+        size_max,
+    };
+    builder
+        .root()
+        .map_err(|YamlSyntaxError { at, message }| YamlSyntaxError {
+            at,
+            message: lookalike::explain(text, message),
+        })
 }
 
 struct YamlTreeBuilder<'t> {
     events: Parser<'t, StrInput<'t>>,
     anchors: BTreeMap<usize, YamlNode>,
     size: usize,
+    size_max: usize,
 }
 
 impl<'t> YamlTreeBuilder<'t> {
-    fn new(text: &'t str) -> Self {
-        Self {
-            events: Parser::new_from_str(text),
-            anchors: BTreeMap::new(),
-            size: 0,
-        }
-    }
-
     fn root(mut self) -> Result<YamlNode, YamlSyntaxError> {
-        let mut root = None;
+        let mut root = YamlNode::EMPTY;
         loop {
             let (event, span) = self.next()?;
-            match event {
+            let document = match event {
                 Event::StreamStart { .. }
                 | Event::DocumentStart { .. }
-                | Event::DocumentEnd { .. } => {}
-                Event::StreamEnd { .. } => break,
-                _ if root.is_some() => {
-                    return Err(syntax(&span, "unexpected second document; merge the two"));
-                }
-                event => root = Some(self.node(event, &span, 0)?),
+                | Event::DocumentEnd { .. } => continue,
+                Event::StreamEnd { .. } => return Ok(root),
+                event => self.node(event, &span, 0)?,
+            };
+            if root.is_empty() {
+                root = document;
+            } else if !document.is_empty() {
+                let message =
+                    "unexpected second document; merge the two, or move one to its own file";
+                return Err(syntax(&span, message));
             }
         }
-        let empty = || YamlNode {
-            at: FilePosition { line: 1, column: 1 },
-            content: YamlContent::Null,
-        };
-        Ok(root.unwrap_or_else(empty))
     }
 
     /// Builds the node that starts with `event`.
@@ -162,10 +121,11 @@ impl<'t> YamlTreeBuilder<'t> {
                 value,
                 style,
                 anchor_id,
+                tag,
                 ..
             } => {
                 self.charge(value.len(), span)?;
-                (anchor_id, scalar(&value, style, span)?)
+                (anchor_id, scalar(&value, style, tag.as_deref(), span)?)
             }
             Event::SequenceStart { anchor_id, .. } => (anchor_id, self.sequence(depth)?),
             Event::MappingStart { anchor_id, .. } => (anchor_id, self.mapping(depth)?),
@@ -173,16 +133,8 @@ impl<'t> YamlTreeBuilder<'t> {
             _ => return Err(syntax(span, "expected a value")),
         };
         self.charge(NODE_SIZE, span)?;
-        let node = YamlNode {
-            at: position(span),
-            content,
-        };
-        if anchor > 0 {
-            // Charge for the stored copy too, since nested anchors could multiply it.
-            self.charge(node.size(), span)?;
-            self.anchors.insert(anchor, node.clone());
-        }
-        Ok(node)
+        let at = position(span);
+        self.remember(anchor, YamlNode { at, content }, span)
     }
 
     fn sequence(&mut self, depth: usize) -> Result<YamlContent, YamlSyntaxError> {
@@ -203,14 +155,7 @@ impl<'t> YamlTreeBuilder<'t> {
         loop {
             let name = match self.next()? {
                 (Event::MappingEnd { .. }, _) => break,
-                (Event::Scalar { value, .. }, span) => {
-                    self.charge(value.len(), &span)?;
-                    YamlKey {
-                        at: position(&span),
-                        text: value.into_owned(),
-                    }
-                }
-                (_, span) => return Err(syntax(&span, "keys must be strings")),
+                (event, span) => self.key(event, &span, depth)?,
             };
             let (event, span) = self.next()?;
             let value = self.node(event, &span, depth + 1)?;
@@ -232,6 +177,46 @@ impl<'t> YamlTreeBuilder<'t> {
         Ok(YamlContent::Mapping(entries))
     }
 
+    fn key(
+        &mut self,
+        event: Event<'t>,
+        span: &Span,
+        depth: usize,
+    ) -> Result<YamlKey, YamlSyntaxError> {
+        let at = position(span);
+        let content = match event {
+            Event::Scalar {
+                value, anchor_id, ..
+            } => {
+                self.charge(value.len(), span)?;
+                let content = YamlContent::Scalar(value.into_owned());
+                self.remember(anchor_id, YamlNode { at, content }, span)?
+                    .content
+            }
+            Event::Alias { anchor_id, .. } => self.alias(anchor_id, span, depth)?.content,
+            _ => YamlContent::Null,
+        };
+        match content {
+            YamlContent::Scalar(text) => Ok(YamlKey { at, text }),
+            _ => Err(syntax(span, "keys must be strings")),
+        }
+    }
+
+    /// Keeps a copy of `node` for later aliases, if it has an anchor.
+    fn remember(
+        &mut self,
+        anchor: usize,
+        node: YamlNode,
+        span: &Span,
+    ) -> Result<YamlNode, YamlSyntaxError> {
+        if anchor > 0 {
+            // Charge for the stored copy too, since nested anchors could multiply it.
+            self.charge(node.size(), span)?;
+            self.anchors.insert(anchor, node.clone());
+        }
+        Ok(node)
+    }
+
     fn alias(
         &mut self,
         anchor: usize,
@@ -249,11 +234,11 @@ impl<'t> YamlTreeBuilder<'t> {
 
     fn charge(&mut self, more: usize, span: &Span) -> Result<(), YamlSyntaxError> {
         self.size += more;
-        if self.size > SIZE_MAX {
+        if self.size > self.size_max {
             let message = format!(
                 "document is too large (over {} MiB or {} values, counting each use of an alias)",
-                SIZE_MAX >> 20,
-                SIZE_MAX / NODE_SIZE
+                self.size_max >> 20,
+                self.size_max / NODE_SIZE
             );
             Err(syntax(span, &message))
         } else {
@@ -275,6 +260,20 @@ impl<'t> YamlTreeBuilder<'t> {
 }
 
 impl YamlNode {
+    /// The tree of an empty file.
+    pub const EMPTY: Self = Self {
+        at: FilePosition { line: 1, column: 1 },
+        content: YamlContent::Null,
+    };
+
+    fn is_empty(&self) -> bool {
+        match &self.content {
+            YamlContent::Mapping(entries) => entries.is_empty(),
+            YamlContent::Null => true,
+            YamlContent::Scalar(_) | YamlContent::Sequence(_) => false,
+        }
+    }
+
     /// Returns how many levels are nested below this node.
     fn height(&self) -> usize {
         let below = match &self.content {
@@ -336,20 +335,29 @@ fn merge(merged: &mut Vec<(YamlKey, YamlNode)>, value: YamlNode) -> Result<(), Y
     }
 }
 
-fn scalar(text: &str, style: ScalarStyle, span: &Span) -> Result<YamlContent, YamlSyntaxError> {
+fn scalar(
+    text: &str,
+    style: ScalarStyle,
+    tag: Option<&Tag>,
+    span: &Span,
+) -> Result<YamlContent, YamlSyntaxError> {
     // After a special space, a comment silently becomes part of an unquoted value.
     let has_comment = |(at, _)| text[..at].ends_with(is_special_space);
     if style.is_plain() && text.match_indices('#').any(has_comment) {
         Err(syntax(span, SPECIAL_SPACE))
-    } else if is_null(text, style) {
+    } else if is_null(text, style, tag) {
         Ok(YamlContent::Null)
     } else {
         Ok(YamlContent::Scalar(text.to_owned()))
     }
 }
 
-fn is_null(text: &str, style: ScalarStyle) -> bool {
-    style.is_plain() && matches!(text, "~" | "null" | "Null" | "NULL")
+fn is_null(text: &str, style: ScalarStyle, tag: Option<&Tag>) -> bool {
+    match tag.and_then(Tag::core_suffix) {
+        Some("null") => true,
+        Some("str") => false,
+        _ => style.is_plain() && matches!(text, "~" | "null" | "Null" | "NULL"),
+    }
 }
 
 fn is_structure(event: &Event<'_>) -> bool {
@@ -420,6 +428,9 @@ mod tests {
                 "a:\n  b: \"~\"\n  c: ~\n",
                 "{a@1:1: {b@2:3: \"~\"@2:6, c@3:3: null@3:6}}",
             ),
+            ("[!!null 'null', !!str ~]", "[null@1:9, \"~\"@1:23]"),
+            ("[&k a, {*k : b}]", "[\"a\"@1:5, {a@1:9: \"b\"@1:14}]"),
+            ("{&k a: *k}", "{a@1:5: \"a\"@1:5}"),
             ("a: [x, 'y']\n", "{a@1:1: [\"x\"@1:5, \"y\"@1:8]}"),
             (
                 "a: &n {x: 1}\nb: *n\n",

@@ -507,18 +507,14 @@ proptest! {
         text in r"[+-]?P?T?([0-9]{1,25}[.,]?(e\+)?[0-9]{0,12}[DHMSWYTIBKé]{0,2}){0,3}|file:(/|%|[0-9a-fé]|localhost){0,8}",
     ) {
         for key in schema::keys_of(Role::Broker) {
-            let _ = key.spec.kind.parse(&text);
+            let _ = key.spec.parser.parse(&text);
         }
     }
 
     #[test]
-    fn document_keeps_the_line_numbers(text in "(---|\\.\\.\\.|# é|\\{\\}|a: 1|\u{a0}|=| |\r|\n){0,16}") {
-        let lines = |text: &str| -> Vec<usize> {
-            let text = text.replace("\r\n", "\n");
-            let lines = text.split(['\r', '\n']).enumerate();
-            lines.filter(|(_, line)| line.starts_with('a')).map(|(number, _)| number).collect()
-        };
-        prop_assert_eq!(lines(&yaml::document(&text)), lines(&text));
+    fn empty_documents_keep_line_numbers(before in "(---\n(# é\n|\\{\\}\n|~\n)?){0,4}", after in "(---\n(# é\n|\\{\\}\n|~\n)?){0,4}") {
+        let root = yaml::parse(&format!("{before}---\na: 1\n{after}")).unwrap();
+        prop_assert_eq!(root.at.line, before.lines().count() + 2);
     }
 }
 

@@ -6,7 +6,8 @@ pub(crate) mod kind;
 pub(crate) mod list;
 pub(crate) mod mask;
 pub(crate) mod parse;
-pub(crate) mod typed;
+pub(crate) mod parsed;
+pub(crate) mod types;
 
 /// The placeholder printed in place of a secret.
 pub const MASK: &str = "******";

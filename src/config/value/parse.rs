@@ -3,6 +3,7 @@
 //! Size units are binary, so `4MB` is 4 × 1,048,576 bytes.
 
 use std::borrow::Cow;
+use std::net::IpAddr;
 use std::time::Duration;
 
 use percent_encoding::percent_decode_str;
@@ -10,8 +11,9 @@ use percent_encoding::percent_decode_str;
 use super::duration::parse_duration;
 use crate::spelling::normalize;
 
-/// Parses a boolean, ignoring case.
-pub(crate) fn boolean(text: &str) -> Option<bool> {
+/// Parses `true`, `on`, `yes`, `1` or their opposites, ignoring case.
+#[must_use]
+pub fn boolean(text: &str) -> Option<bool> {
     match text.to_ascii_lowercase().as_str() {
         "true" | "on" | "yes" | "1" => Some(true),
         "false" | "off" | "no" | "0" => Some(false),
@@ -70,7 +72,15 @@ pub(crate) fn path(text: &str) -> Option<Cow<'_, str>> {
     percent_decode_str(path).decode_utf8().ok()
 }
 
-/// Formats a duration using the largest unit that divides it evenly.
+/// Returns whether `host` is `0.0.0.0` or `::`.
+pub(crate) fn is_wildcard(host: &str) -> bool {
+    let bare = host.trim_start_matches('[').trim_end_matches(']');
+    bare.parse::<IpAddr>()
+        .is_ok_and(|address| address.is_unspecified())
+}
+
+/// Formats a duration using the largest unit that divides it evenly. Unlike `1m 30s`, the result is
+/// valid in Zeebe too, and needs no quotes in a shell.
 pub(crate) fn format_duration(duration: Duration) -> String {
     match duration.as_nanos().cast_signed() {
         0 => "0s".to_owned(),
