@@ -44,6 +44,8 @@ fn ordinary_spellings_equal_clean_ones() {
         (format!("---\n# generated\n---\n{}---\n", top("")), top("")),
         (link("latency: PT0.5S"), link("latency: 500ms")),
         ("nodes: {count: '3'}".to_owned(), top("")),
+        ("nodes: {count: 0x3}".to_owned(), top("")),
+        (nodes("dns: !!null 'null'"), top("")),
         ("nodes: {!x count: !!int '3'}".to_owned(), top("")),
         (
             timeline(3, "at: 1s, every: 1s, times: 1_000, crash: n1", 1),
@@ -88,10 +90,9 @@ fn ambiguous_values_name_the_cause() {
     assert_refused("# nodes: {count: 1}", "the scenario is empty");
     assert_refused("nodes:\n\u{a0}\u{a0}count: 1", "line 2, found a no-break");
     assert_refused("nodes.count=3", ".properties");
-    assert_refused(
-        "nodes: {count: 1, !!binary Y29uZmln: {}}",
-        "without YAML tags",
-    );
+    assert_refused("nodes: {count: 1.5}", "expected an integer from 0 to");
+    assert_refused("nodes: {count: 1, tls: }", "tls has no value");
+    assert_refused("about: [a]", "about must be a single value");
     assert_refused(
         "nodes: {count: 1}\n---\nnodes: {count: 2}",
         "second document",
@@ -100,9 +101,29 @@ fn ambiguous_values_name_the_cause() {
 }
 
 #[test]
+fn errors_name_the_line_of_their_key_or_value() {
+    for (entry, expected) in [
+        ("crsh: n1", "a.yaml:4: unknown name crsh"),
+        (
+            "slow:\n      nodes: n1\n      factor: x",
+            "a.yaml:6: expected an integer",
+        ),
+        (
+            "slow:\n      nodes: n1\n      fctor: 2",
+            "a.yaml:6: unknown name fctor",
+        ),
+        ("slow:\n      nodes: n1", "a.yaml:5: missing field `factor`"),
+        ("crash:\n    for: 1s", "a.yaml:4: expected a node set"),
+    ] {
+        let text = format!("nodes: {{count: 1}}\ntimeline:\n  - at: 1s\n    {entry}");
+        assert_refused(&text, expected);
+    }
+}
+
+#[test]
 fn oversized_yaml_names_the_limit() {
-    let terms = format!("at: 1s, crash: [{}]", "n1, ".repeat(250_000));
-    assert_refused(&timeline(3, &terms, 1), "more than 250000 values and keys");
+    let terms = format!("at: 1s, crash: [{}]", "n1, ".repeat(400_000));
+    assert_refused(&timeline(3, &terms, 1), "too large (over 64 MiB");
     let nested = format!("{}1{}", "{a: ".repeat(70), "}".repeat(70));
     let nested = format!("nodes: {{count: 1, config: {nested}}}");
     assert_refused(&nested, "nesting is too deep (over 64 levels)");
@@ -198,6 +219,11 @@ fn large_scenarios_within_the_limits_load() {
     let negations = format!("at: 1s, crash: {}n1", "not:".repeat(100_001));
     for text in [
         timeline(10_000, "at: 1s, isolate: n2", 1),
+        timeline(
+            3,
+            &format!("at: 1s, crash: [{}]", "n1, ".repeat(249_000)),
+            1,
+        ),
         timeline(3, flood, 3),
         timeline(3, "at: 1s, reset: *a", 200).replacen("*a", "&a n1", 1),
         timeline(3, &negations, 1),

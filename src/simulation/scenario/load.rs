@@ -7,16 +7,19 @@ use std::time::Duration;
 
 use serde::Serialize;
 
-use super::execution::plan::{FaultSpan, RunPlan, SETTLE_TIME_MAX};
+use super::execution::plan::{RunPlan, SETTLE_TIME_MAX};
+use super::execution::planned_fault::FaultSpan;
 use super::spec::error::{ScenarioError, invalid};
 use super::spec::expectations::Expectations;
 use super::spec::limits::{check_pattern_count, check_run_length};
-use super::spec::read::{TIMELINE_NAME, parse_scenario};
+use super::spec::node_table::{NodeSpec, NodeTable};
+use super::spec::read::{SectionLines, TIMELINE_NAME, parse_scenario};
 use super::spec::scenario::{NetworkSpec, NodesSpec, Scenario, ScenarioCost};
-use super::spec::selector::NodeTable;
 use super::spec::timeline::TimelineEntry;
 use super::spec::units::DurationSpec;
 use super::spec::validate;
+use crate::NodeId;
+use crate::model::rng::SimRng;
 use phalanx_config::MembershipSetting;
 use phalanx_config::schema::table;
 use phalanx_config::source::read_text;
@@ -79,6 +82,18 @@ impl ScenarioCase {
         self.node_table.len() as usize
     }
 
+    /// Iterates over each node's spec and contact points, in node order.
+    pub fn members(&self) -> impl Iterator<Item = (&NodeSpec, Vec<NodeId>)> {
+        let mut rng = SimRng::new(self.seed, "contact points");
+        self.node_table.members().map(move |(_, member)| {
+            let contacts = match &member.contacts {
+                Some(set) => self.node_table.select(set, &mut rng),
+                None => vec![NodeId(0)],
+            };
+            (member, contacts)
+        })
+    }
+
     /// Returns the node faults to show in a report. Network faults aren't included, since the
     /// report reads them from the transcript.
     #[must_use]
@@ -118,11 +133,11 @@ impl LoadedScenario {
             file: file.to_owned(),
             cause,
         })?;
-        let mut scenario = parse_scenario(&text, file)?;
+        let (mut scenario, lines) = parse_scenario(&text, file)?;
         for setting in settings {
             scenario.override_setting(setting);
         }
-        Self::validate(scenario, &text, file)
+        Self::validate(scenario, &lines, file)
     }
 
     /// Parses and validates a scenario from a string. `file` supplies the scenario's name and
@@ -132,7 +147,8 @@ impl LoadedScenario {
     ///
     /// Returns the same errors as [`LoadedScenario::load`].
     pub fn parse(text: &str, file: &Path) -> Result<Self, ScenarioError> {
-        Self::validate(parse_scenario(text, file)?, text, file)
+        let (scenario, lines) = parse_scenario(text, file)?;
+        Self::validate(scenario, &lines, file)
     }
 
     /// Builds a scenario that injects faults into `count` nodes and only checks the invariants.
@@ -158,11 +174,15 @@ impl LoadedScenario {
                 ..Expectations::default()
             },
         };
-        Self::validate(scenario, "", TIMELINE_NAME.as_ref())
+        Self::validate(scenario, &SectionLines::default(), TIMELINE_NAME.as_ref())
     }
 
-    /// Fills in the defaults and validates the result. `text` is only used to find line numbers.
-    fn validate(mut scenario: Scenario, text: &str, file: &Path) -> Result<Self, ScenarioError> {
+    /// Fills in the defaults and validates the result.
+    fn validate(
+        mut scenario: Scenario,
+        lines: &SectionLines,
+        file: &Path,
+    ) -> Result<Self, ScenarioError> {
         if scenario.name.is_empty() {
             let stem = file.file_stem().unwrap_or_default();
             scenario.name = stem.to_string_lossy().into_owned();
@@ -171,7 +191,7 @@ impl LoadedScenario {
             scenario.duration = Scenario::UNLIMITED;
         }
         let node_table =
-            validate::check(&scenario, text, file).map_err(|error| invalid(file, error))?;
+            validate::check(&scenario, lines, file).map_err(|error| invalid(file, error))?;
         let mut recovery_time = Duration::ZERO;
         let mut failed_probe_time = Duration::ZERO;
         let mut uses_tls = Vec::new();
@@ -188,7 +208,7 @@ impl LoadedScenario {
         let mut seen = BTreeSet::new();
         let restarts = scenario
             .restart_configs()
-            .filter(|config| seen.insert(config.0.value.to_string()));
+            .filter(|config| seen.insert(config.value.to_string()));
         let mut patterns = 0;
         for overrides in restarts.map(Some).chain([None]) {
             for member in &distinct {
@@ -198,7 +218,7 @@ impl LoadedScenario {
                 if let Some(message) = problem.or_else(|| node_table.find_unknown_voter(&settings))
                 {
                     let config = overrides.or_else(|| member.config.last());
-                    let line = config.map_or(1, |config| config.0.referenced.line());
+                    let line = config.map_or(1, |config| config.line());
                     return Err(invalid(file, (line, message)));
                 }
                 let timers = &settings.node.membership;
@@ -216,9 +236,9 @@ impl LoadedScenario {
             ));
         }
         check_run_length(scenario.duration.0)
-            .map_err(|message| invalid(file, (validate::line_of(text, "duration"), message)))?;
+            .map_err(|message| invalid(file, (lines.of("duration"), message)))?;
         if uses_tls.contains(&true) {
-            validate::check_certificates(&scenario, text).map_err(|error| invalid(file, error))?;
+            validate::check_certificates(&scenario, lines).map_err(|error| invalid(file, error))?;
         }
         let tls = match (uses_tls.contains(&true), uses_tls.contains(&false)) {
             (true, true) => TlsUsage::Mixed,

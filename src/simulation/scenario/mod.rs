@@ -9,12 +9,13 @@
 //!
 //! | module | owns |
 //! |---|---|
-//! | `spec::units`, `spec::selector`, `spec::timed`, `spec::lenient` | syntax for values with units, node sets and timed entries |
-//! | `spec::scenario`, `spec::link`, `spec::certificate`, `spec::fault`, `spec::chaos`, `spec::timeline`, `spec::expectations` | the file's keys |
-//! | `spec::read`, `spec::write` | YAML input and output |
-//! | `spec::error`, `spec::explain`, `spec::shape` | load errors and their wording |
+//! | `spec::units`, `spec::selector`, `spec::timed` | syntax for values with units, node sets and timed entries |
+//! | `spec::scenario`, `spec::link`, `spec::certificate`, `spec::fault`, `spec::chaos`, `spec::timeline`, `spec::expectations`, `spec::overrides` | the file's keys |
+//! | `spec::read`, `spec::deserialize`, `spec::write` | YAML input and output |
+//! | `spec::error`, `spec::explain` | load errors and their wording |
 //! | `spec::describe` | human-readable descriptions of expectations |
-//! | `spec::validate`, `spec::limits`, `spec::settings` | whole-file validation and per-node settings |
+//! | `spec::validate`, `spec::limits` | whole-file validation |
+//! | `spec::node_table`, `spec::settings` | resolving selectors, and each node's settings |
 //! | `load` | reading a file, filling in its defaults and pairing it with a seed |
 //! | `execution::plan`, `execution::expand`, `execution::action`, `execution::planned_fault`, `execution::losses` | resolving the timeline for a given seed |
 //! | `execution::run`, `execution::evaluate`, `execution::agenda`, `execution::false_deaths` | running a plan and checking expectations |
@@ -46,14 +47,14 @@ mod tests;
 
 pub use execution::action::FaultAction;
 pub use execution::evaluate::RunOutcome;
-pub use execution::plan::{FaultSpan, PlanStep, RunPlan, TimelineSpan};
+pub use execution::plan::{PlanStep, RunPlan, TimelineSpan};
+pub use execution::planned_fault::FaultSpan;
 pub use execution::run::run;
 pub use execution::shrink::{ShrinkResult, shrink};
 pub use execution::sim_runner::SimRunner;
 pub use failure::{FailedRule, ScenarioFailure};
 pub use load::{LoadedScenario, ScenarioCase, TlsUsage};
 pub use spec::certificate::{CertificateChange, CertificateSpec};
-pub use spec::chaos::ChaosSpec;
 pub use spec::describe::ExpectationLine;
 pub use spec::error::ScenarioError;
 pub use spec::expectations::{
@@ -63,15 +64,16 @@ pub use spec::expectations::{
     TimeWindow, TrafficLimit,
 };
 pub use spec::fault::{
-    ClockFault, CutSpec, FaultSpec, InjectSpec, LateStartSpec, LinkDirection, ReaddressSpec,
-    RestartSpec, RollingRestartSpec, SetMetadata, SlowdownSpec,
+    ChaosSpec, ClockFault, CutSpec, FaultSpec, InjectSpec, LateStartSpec, LinkDirection,
+    ReaddressSpec, RestartSpec, RollingRestartSpec, SetMetadata, SlowdownSpec,
 };
 pub use spec::link::{DistributionSpec, LatencyRange, LatencySpec, LinkSpec, LossSpec};
+pub use spec::node_table::NodeSpec;
+pub use spec::overrides::{ConfigOverrides, setting_advice};
 pub use spec::scenario::{
     DnsSpec, GroupSpec, NetworkSpec, NodesSpec, Scenario, ScenarioCost, StartSchedule,
 };
-pub use spec::selector::{NodeSelector, NodeSpec};
-pub use spec::settings::{ConfigOverrides, setting_advice};
+pub use spec::selector::NodeSelector;
 pub use spec::timed::TimedEntry;
 pub use spec::timeline::{FaultSchedule, TimeRef, TimelineEntry};
 pub use spec::units::{BitRate, ByteSize, DurationSpec, Percentage, Ppm};

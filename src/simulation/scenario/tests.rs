@@ -160,16 +160,17 @@ fn default_expectation_points_out_lost_contact_point() {
 #[test]
 fn missing_mapping_error_names_its_own_keys() {
     for (text, name, keys) in [
-        ("nodes: 3", "nodes", "count, dns, groups"),
+        ("nodes: 3", "nodes", "count, groups"),
         ("nodes: {start: 5s}", "start", "at, every"),
         ("nodes: {groups: [{start: 5s}]}", "start", "at, every"),
-        ("nodes: {groups: [a]}", "entry", "{name: …, count: …}"),
-        ("timeline: [{start: n1}]", "start", "{nodes: …}"),
-        ("timeline: [{restart: n1}]", "restart", "{nodes: …}"),
-        ("timeline: [{cut: [n1, n2]}]", "cut", "{a: …, b: …}"),
+        ("nodes: {groups: [a]}", "entry", "name, count"),
+        ("timeline: [{start: n1}]", "start", "nodes, jitter"),
+        ("timeline: [{restart: n1}]", "restart", "nodes, down"),
+        ("timeline: [{cut: [n1, n2]}]", "cut", "a, b"),
+        ("timeline: [{hold: }]", "hold", "from, to"),
         ("timeline: [crash]", "entry", "crash, cut"),
         ("expect:\n  - views: truth", "expect", "always, eventually"),
-        ("expect: {always: [{never: dead}]}", "never", "who: …"),
+        ("expect: {always: [{never: dead}]}", "never", "who, as"),
         ("expect: {eventually: [converged]}", "entry", "views"),
     ] {
         let error = parse(text).unwrap_err().to_string();
@@ -180,7 +181,7 @@ fn missing_mapping_error_names_its_own_keys() {
         );
     }
     let error = parse_timeline("  - {restart: n1}").unwrap_err().to_string();
-    assert!(error.ends_with("as in {nodes: …}"), "{error}");
+    assert!(error.ends_with("nodes, down, config"), "{error}");
 }
 
 #[test]
@@ -325,11 +326,11 @@ const ERRORS: &[(&str, &str, &str)] = &[
         "version: 2",
         "1: unsupported version 2; expected 1",
     ),
-    ("version: 1", "version: [", "1:"),
+    ("version: 1", "version: [", "3: while parsing a flow"),
     (
         "cost: quick",
         "name: halves",
-        "4: duplicate mapping key `name` is not allowed here",
+        "4: duplicate key name, first defined on line 2",
     ),
     (
         "name: halves",
@@ -421,7 +422,7 @@ const ERRORS: &[(&str, &str, &str)] = &[
     (
         "n1..n2, rest",
         "[1, 2], rest",
-        "8: expected a node set such as n3",
+        "8: invalid node set 1; expected n3",
     ),
     (
         "views: truth",

@@ -10,13 +10,14 @@ use std::time::Duration;
 use super::action::FaultAction;
 use super::expand::{expand_fault, start_each, undo_action};
 use super::losses::most_members_lost;
-use super::planned_fault::PlannedFault;
+use super::planned_fault::{FaultSpan, PlannedFault};
 use crate::model::nodes::list_names;
 use crate::model::rng::SimRng;
 use crate::scenario::spec::chaos::FaultMix;
 use crate::scenario::spec::fault::{FaultSpec, RestartSpec, RollingRestartSpec};
+use crate::scenario::spec::node_table::NodeTable;
 use crate::scenario::spec::scenario::Scenario;
-use crate::scenario::spec::selector::{NodeSelector, NodeTable, node_number};
+use crate::scenario::spec::selector::{NodeSelector, node_number};
 use crate::scenario::spec::timeline::{TimeRef, TimelineEntry};
 use crate::{NodeId, NodeSet};
 
@@ -57,19 +58,6 @@ pub struct TimelineSpan {
     pub start: Duration,
     /// When the last occurrence ends, or `None` if it lasts for the rest of the run.
     pub end: Option<Duration>,
-    /// The affected nodes.
-    pub nodes: Vec<NodeId>,
-}
-
-/// A node fault as shown in a report. Times are relative to the start of the run.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct FaultSpan {
-    /// A description of the fault.
-    pub text: String,
-    /// When the fault begins.
-    pub from: Duration,
-    /// When the fault ends, or `None` if it never does.
-    pub to: Option<Duration>,
     /// The affected nodes.
     pub nodes: Vec<NodeId>,
 }

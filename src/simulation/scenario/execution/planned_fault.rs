@@ -4,10 +4,22 @@ use std::time::Duration;
 
 use super::action::FaultAction;
 use super::expand::DelayedActions;
-use super::plan::FaultSpan;
 use crate::scenario::spec::fault::FaultSpec;
 use crate::scenario::spec::selector::node_number;
 use crate::{FaultRule, LinkSet, NodeId, NodeSet};
+
+/// A node fault as shown in a report. Times are relative to the start of the run.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct FaultSpan {
+    /// A description of the fault.
+    pub text: String,
+    /// When the fault begins.
+    pub from: Duration,
+    /// When the fault ends, or `None` if it never does.
+    pub to: Option<Duration>,
+    /// The affected nodes.
+    pub nodes: Vec<NodeId>,
+}
 
 /// One occurrence of a fault, with its nodes and times resolved for a seed.
 #[derive(Clone, Debug)]

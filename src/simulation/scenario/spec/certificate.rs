@@ -28,14 +28,12 @@ pub struct CertificateSpec {
     /// When the certificate expires.
     pub valid: DurationSpec,
     /// Share one certificate and key among nodes with the same CA and validity.
-    #[serde(deserialize_with = "super::lenient::boolean")]
     pub shared: bool,
     /// Additional trusted CAs.
-    #[serde(deserialize_with = "super::lenient::or_empty")]
+    #[serde(deserialize_with = "super::deserialize::or_empty")]
     pub trusts: Vec<String>,
     /// Keep the members that depend on a removed CA. `false` expels them, even if that is
     /// every peer, which a daemon's `--no-overlap` would refuse.
-    #[serde(deserialize_with = "super::lenient::boolean")]
     pub overlap: bool,
 }
 
@@ -64,7 +62,7 @@ pub struct CertificateChange {
     #[serde(default)]
     pub certificate: CertificateSpec,
     /// Reload immediately instead of at the next start.
-    #[serde(default, deserialize_with = "super::lenient::boolean")]
+    #[serde(default)]
     pub in_place: bool,
     /// Delay between nodes.
     #[serde(default)]

@@ -8,35 +8,13 @@ use std::collections::BinaryHeap;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-use serde::{Deserialize, Serialize};
-
-use super::fault::{CutSpec, FaultSpec, LinkDirection, RestartSpec};
+use super::fault::{ChaosSpec, CutSpec, FaultSpec, LinkDirection, RestartSpec};
 use super::link::{LatencyRange, LatencySpec, LinkSpec, LossSpec};
 use super::selector::NodeSelector;
 use super::timeline::TimelineEntry;
 use super::units::{DurationSpec, Percentage};
 use crate::model::rng::SimRng;
 use crate::{NodeId, Probability};
-
-/// Random faults, whose kind, targets and length are derived from the seed. The possible kinds are
-/// `blackhole`, `crash`, `cut`, `isolate`, `leave`, `link` (latency or loss), `oneway`,
-/// `partition`, `pause`, `reject` and `restart`.
-#[derive(Clone, Copy, Debug, Deserialize, Serialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
-#[serde(deny_unknown_fields)]
-pub struct ChaosSpec {
-    /// Average interval between fault starts.
-    pub mean_gap: DurationSpec,
-    /// Maximum number of concurrent faults.
-    #[serde(default = "default_max_at_once")]
-    pub max_at_once: u32,
-    /// When all faults must be over.
-    pub until: DurationSpec,
-}
-
-const fn default_max_at_once() -> u32 {
-    2
-}
 
 const FAULT_DURATION_MAX: Duration = Duration::from_secs(15);
 const FAULT_DURATION_MIN: Duration = Duration::from_millis(100);

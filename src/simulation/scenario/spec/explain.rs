@@ -1,71 +1,19 @@
-//! Words the errors for a scenario's syntax and names, and suggests corrections.
-
-use serde_saphyr::budget::BudgetBreach;
-use serde_saphyr::{Error as YamlError, UserMessageFormatter};
-
-use super::error::ScenarioLineError;
-use super::shape;
-
-/// Turns a YAML error into a line number and a readable message. `root` points to the schema that
-/// `text` should have matched.
-pub(super) fn explain(error: &YamlError, text: &str, root: &str) -> ScenarioLineError {
-    let error = error.without_snippet();
-    let line = error.location().map_or(1, |location| location.line());
-    let message = match error {
-        YamlError::SerdeUnknownField {
-            field: word,
-            expected,
-            ..
-        }
-        | YamlError::SerdeUnknownVariant {
-            variant: word,
-            expected,
-            ..
-        } => match word.as_str() {
-            "" => format!("missing key; expected one of {}", expected.join(", ")),
-            word if may_mean_for(word, expected) => {
-                format!(
-                    "unknown name {word}{} ({FOR_HINT})",
-                    suggest(word, expected)
-                )
-            }
-            word => format!("unknown name {word}{}", suggest(word, expected)),
-        },
-        YamlError::Unexpected {
-            expected: "mapping start",
-            ..
-        } => error
-            .location()
-            .and_then(|at| shape::expected_mapping(text, root, at))
-            .unwrap_or_else(|| "expected a mapping".to_owned()),
-        YamlError::Unexpected {
-            expected: "sequence start",
-            ..
-        } => "expected a list, as in [a, b]".to_owned(),
-        YamlError::MultipleDocuments { .. } => {
-            "unexpected second document; give each scenario its own file".to_owned()
-        }
-        YamlError::Budget {
-            breach: BudgetBreach::Nodes { nodes },
-            ..
-        } => format!(
-            "the scenario has more than {} values and keys; repeat a fault with `every` and `times`",
-            nodes - 1
-        ),
-        YamlError::Budget {
-            breach: BudgetBreach::Depth { depth },
-            ..
-        } => format!("nesting is too deep (over {} levels)", depth - 1),
-        error => {
-            let text = error.render_with_formatter(&UserMessageFormatter);
-            let end = text.rfind(" at line ").unwrap_or(text.len());
-            text[..end].to_owned()
-        }
-    };
-    (line, message)
-}
+//! Words the errors for unknown names, and suggests corrections.
 
 pub(super) const FOR_HINT: &str = "to end a fault, add `for` to its entry";
+
+/// Explains that `word` is none of the expected keys or values.
+pub(super) fn unknown_name(word: &str, expected: &[&str]) -> String {
+    if word.is_empty() {
+        return format!("missing key; expected one of {}", expected.join(", "));
+    }
+    let message = format!("unknown name {word}{}", suggest(word, expected));
+    if may_mean_for(word, expected) {
+        format!("{message} ({FOR_HINT})")
+    } else {
+        message
+    }
+}
 
 /// Returns whether an unknown key could be an attempt to say how long a fault lasts.
 fn may_mean_for(word: &str, choices: &[&str]) -> bool {

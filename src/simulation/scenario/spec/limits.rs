@@ -10,15 +10,14 @@ use serde_json::{Value as Json, json};
 
 use super::error::ScenarioLineError;
 use super::fault::{FaultSpec, LateStartSpec, ReaddressSpec, RollingRestartSpec};
+use super::node_table::NodeTable;
 use super::scenario::Scenario;
-use super::selector::{NodeSelector, NodeTable};
+use super::selector::NodeSelector;
 use super::timeline::TimelineEntry;
 use crate::model::rng::SimRng;
 use phalanx_common::HumanDuration;
 
 pub(super) const NODES_MAX: u64 = 10_000;
-/// Applies to every duration, and keeps sums and multiples of durations from overflowing.
-pub(super) const DURATION_YEARS_MAX: u32 = 9_999;
 const RUN_YEARS_MAX: u32 = 10;
 /// Longer names would produce certificate chains that every node refuses.
 pub(super) const AUTHORITY_LEN_MAX: usize = 1_024;

@@ -18,7 +18,6 @@ pub struct LinkSpec {
     /// Receivers (default: all).
     pub to: Option<NodeSelector>,
     /// Also apply to the reverse direction.
-    #[serde(deserialize_with = "super::lenient::boolean")]
     pub both_ways: bool,
     /// One-way delay.
     pub latency: Option<LatencySpec>,

@@ -8,8 +8,8 @@ use super::certificate::CertificateSpec;
 use super::expectations::Expectations;
 use super::fault::FaultSpec;
 use super::link::LinkSpec;
+use super::overrides::ConfigOverrides;
 use super::selector::NodeSelector;
-use super::settings::ConfigOverrides;
 use super::timeline::TimelineEntry;
 use super::units::DurationSpec;
 use phalanx_gossip::member::Role;
@@ -39,15 +39,15 @@ pub struct Scenario {
     /// The nodes to simulate.
     pub nodes: NodesSpec,
     /// Initial link properties.
-    #[serde(default, deserialize_with = "super::lenient::or_empty")]
+    #[serde(default, deserialize_with = "super::deserialize::or_empty")]
     pub network: NetworkSpec,
     /// The faults to inject.
-    #[serde(default, deserialize_with = "super::lenient::or_empty")]
+    #[serde(default, deserialize_with = "super::deserialize::or_empty")]
     pub timeline: Vec<TimelineEntry>,
     /// Conditions to check (default: `views: components` at the end of the run).
     #[serde(
         default = "Expectations::right_views_in_the_end",
-        deserialize_with = "super::lenient::or_empty"
+        deserialize_with = "super::deserialize::or_empty"
     )]
     pub expect: Expectations,
 }
@@ -91,7 +91,7 @@ pub struct NodesSpec {
     /// Number of identical nodes.
     pub count: Option<u32>,
     /// Groups with their own settings.
-    #[serde(deserialize_with = "super::lenient::or_empty")]
+    #[serde(deserialize_with = "super::deserialize::or_empty")]
     pub groups: Vec<GroupSpec>,
     /// Contact points (default: the `dns` name if there is one, otherwise `n1`).
     pub contacts: Option<NodeSelector>,
@@ -99,7 +99,6 @@ pub struct NodesSpec {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub dns: Option<DnsSpec>,
     /// Enables TLS.
-    #[serde(deserialize_with = "super::lenient::boolean")]
     pub tls: bool,
     /// Certificates used with TLS.
     pub certificate: CertificateSpec,
@@ -128,7 +127,6 @@ pub struct GroupSpec {
     /// The group's contact points.
     pub contacts: Option<NodeSelector>,
     /// Whether the group uses TLS.
-    #[serde(default, deserialize_with = "super::lenient::optional_boolean")]
     pub tls: Option<bool>,
     /// The group's certificates.
     pub certificate: Option<CertificateSpec>,
@@ -161,7 +159,6 @@ pub struct StartSchedule {
     /// Maximum random delay.
     pub jitter: DurationSpec,
     /// Wait for a `start` entry in the timeline.
-    #[serde(deserialize_with = "super::lenient::boolean")]
     pub later: bool,
 }
 
@@ -173,6 +170,6 @@ pub struct NetworkSpec {
     /// Applies to every link.
     pub default: LinkSpec,
     /// Overrides for specific links. The last match wins.
-    #[serde(deserialize_with = "super::lenient::or_empty")]
+    #[serde(deserialize_with = "super::deserialize::or_empty")]
     pub links: Vec<LinkSpec>,
 }

@@ -7,10 +7,10 @@ use std::fmt;
 use std::marker::PhantomData;
 
 use serde::de::value::{MapAccessDeserializer, StrDeserializer};
-use serde::de::{DeserializeSeed, Error as _, IntoDeserializer, MapAccess, Visitor};
+use serde::de::{DeserializeSeed, Error, IntoDeserializer, MapAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize};
-use serde_saphyr::Spanned;
 
+use super::deserialize::{Located, TreeError};
 use super::explain::FOR_HINT;
 
 /// One fault or condition, with the keys that say when it applies.
@@ -34,10 +34,9 @@ where
     What: Deserialize<'de>,
 {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let read = Spanned::<TimedParts<When, What>>::deserialize(deserializer)?;
-        let TimedParts(when, what) = read.value;
+        let Located(line, _, TimedParts(when, what)) = Located::deserialize(deserializer)?;
         Ok(Self {
-            line: read.referenced.line(),
+            line: line.into(),
             when,
             what,
         })
@@ -66,7 +65,10 @@ where
     type Value = TimedParts<When, What>;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("a mapping")
+        match missing_variant::<What, TreeError>() {
+            Ok(_) => f.write_str("a mapping"),
+            Err(error) => write!(f, "a mapping ({error})"),
+        }
     }
 
     fn visit_map<M: MapAccess<'de>>(self, map: M) -> Result<Self::Value, M::Error> {
@@ -77,12 +79,13 @@ where
             what: &mut what,
             variant: None,
         })?;
-        match what {
-            Some(what) => Ok(TimedParts(when, what)),
-            // No variant has an empty name, so this produces an error that lists them all.
-            None => What::deserialize(StrDeserializer::new("")).map(|what| TimedParts(when, what)),
-        }
+        Ok(TimedParts(when, what.map_or_else(missing_variant, Ok)?))
     }
+}
+
+/// Returns an error that lists the variants of `What`, since none of them has an empty name.
+fn missing_variant<'de, What: Deserialize<'de>, E: Error>() -> Result<What, E> {
+    What::deserialize(StrDeserializer::new(""))
 }
 
 /// Passes a mapping's timing keys through to a struct, and parses the remaining key as a variant of

@@ -4,9 +4,11 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::limits::DURATION_YEARS_MAX;
 use crate::Probability;
 use phalanx_common::HumanDuration;
+
+/// Applies to every duration, and keeps sums and multiples of durations from overflowing.
+const DURATION_YEARS_MAX: u32 = 9_999;
 
 /// A duration such as `250ms`, `10s`, `5m`, `1h` or `3d`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]

@@ -1,0 +1,195 @@
+//! A `config` key, which holds node settings in the same syntax as a configuration file.
+
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use serde_json::{Value as Json, json};
+
+use super::deserialize::Located;
+use super::error::ScenarioLineError;
+use phalanx_config::schema::{self, Group, SettingKey, SettingSpec, table};
+use phalanx_config::source::yaml::{YamlContent, YamlKey, YamlNode};
+use phalanx_config::{FilePosition, MembershipSetting};
+use phalanx_gossip::member::Role;
+
+/// No setting has a path this long, and copying it for each key below would take quadratic time.
+const PATH_LEN_MAX: usize = 1_024;
+
+/// Settings in configuration file syntax. Settings that the simulator would ignore are rejected.
+#[derive(Clone, Debug)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(with = "Json"))]
+pub struct ConfigOverrides {
+    pub(crate) value: Json,
+    at: FilePosition,
+}
+
+impl<'de> Deserialize<'de> for ConfigOverrides {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let Located(line, column, value) = Located::deserialize(deserializer)?;
+        let [line, column] = [line, column].map(|number| number as usize);
+        let at = FilePosition { line, column };
+        Ok(Self { value, at })
+    }
+}
+
+impl Serialize for ConfigOverrides {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        self.value.serialize(serializer)
+    }
+}
+
+impl ConfigOverrides {
+    /// Creates settings that weren't read from the file, given a mapping from paths to values.
+    pub(super) const fn new(value: Json) -> Self {
+        let at = YamlNode::EMPTY.at;
+        Self { value, at }
+    }
+
+    /// Adds a setting for `role`, unless there is an existing value to replace.
+    pub(super) fn insert(&mut self, role: Role, setting: &MembershipSetting) {
+        let keys = known_keys(&self.value, "");
+        if keys.iter().any(|key| key.is(setting.spec)) {
+            self.replace(setting);
+        } else if let Json::Object(entries) = &mut self.value {
+            entries.insert(setting.spec.key(role).path.clone(), json!(setting.value));
+        }
+    }
+
+    /// Replaces a setting wherever it appears, however its key is spelt or nested.
+    pub(super) fn replace(&mut self, setting: &MembershipSetting) {
+        replace(&mut self.value, "", setting);
+    }
+
+    /// Rejects settings that would have no effect on simulated nodes with the given `roles`. A
+    /// configuration file may be shared with other programs, but a scenario never is.
+    pub(crate) fn find_error(&self, roles: &[Role]) -> Option<ScenarioLineError> {
+        let line = self.line();
+        let mut names = self.value.as_object()?.keys();
+        if let Some(name) = names.find(|name| !name.starts_with("zeebe")) {
+            let message = format!(
+                "unknown setting {name}; settings start with zeebe.broker or zeebe.gateway"
+            );
+            return Some((line, message));
+        }
+        known_keys(&self.value, "").into_iter().find_map(|key| {
+            let problem = match (advice_if_unsimulated(key), key.section) {
+                (Some(advice), _) => format!("is not simulated; {advice}"),
+                (None, Some(role)) if !roles.contains(&role) => {
+                    format!("has no effect because none of these nodes is a {role}")
+                }
+                (None, _) => return None,
+            };
+            Some((line, format!("{} {problem}", key.path)))
+        })
+    }
+
+    /// Converts the settings into the tree that the config loader expects. Every setting is given
+    /// the position of the first.
+    pub(super) fn tree(&self) -> YamlNode {
+        node(&self.value, self.at)
+    }
+
+    pub(crate) const fn line(&self) -> u64 {
+        self.at.line as u64
+    }
+}
+
+fn replace(value: &mut Json, path: &str, setting: &MembershipSetting) {
+    if let Json::Object(entries) = value
+        && path.len() <= PATH_LEN_MAX
+    {
+        for (name, value) in entries {
+            replace(value, &format!("{path}{name}."), setting);
+        }
+    } else if known_keys(value, path)
+        .iter()
+        .any(|key| key.is(setting.spec))
+    {
+        *value = json!(setting.value);
+    }
+}
+
+/// Returns the settings in `value`, whose keys are relative to `path`. Unknown names are left for
+/// the config loader to report.
+fn known_keys(value: &Json, path: &str) -> Vec<&'static SettingKey> {
+    match value {
+        _ if path.len() > PATH_LEN_MAX => Vec::new(),
+        Json::Object(entries) => entries
+            .iter()
+            .flat_map(|(name, value)| known_keys(value, &format!("{path}{name}.")))
+            .collect(),
+        _ => Vec::from_iter(schema::find_key(path.trim_end_matches('.'))),
+    }
+}
+
+/// Tells the user how to give a simulated node the setting `key`, or why they can't.
+#[doc(hidden)]
+#[must_use]
+pub fn setting_advice(key: &SettingKey) -> String {
+    match advice_if_unsimulated(key) {
+        Some(advice) => advice.to_owned(),
+        None => format!("set {} under `nodes.config`", key.path),
+    }
+}
+
+/// Returns what to do instead of using `key`, unless the simulator applies it. The applied settings
+/// are the ones listed, so a new setting outside the membership group is rejected by default.
+fn advice_if_unsimulated(key: &SettingKey) -> Option<&'static str> {
+    let applied: [&SettingSpec; _] = [
+        &table::CLIENT_AUTH,
+        &table::CLUSTER_ID,
+        &table::CLUSTER_NAME,
+        &table::CLUSTER_SIZE,
+        &table::CONTACT_POINTS_COMPLETE,
+        &table::DIAL_BACK,
+        &table::HANDSHAKE_TIMEOUT,
+        &table::HOSTNAME_VERIFICATION,
+        &table::JOIN_RETRY_REFUSED,
+        &table::METADATA,
+        &table::ON_CERTIFICATE_EXPIRY,
+        &table::PEER_COMMON_NAME,
+        &table::PEER_DNS,
+        &table::PEER_IP,
+        &table::PEER_URI,
+        &table::READY_MEMBERS,
+        &table::TLS_ENABLED,
+        &table::TOKEN,
+        &table::UDP_ENABLED,
+        &table::VOTERS,
+    ];
+    Some(match key.spec.group {
+        Group::Membership => return None,
+        _ if applied.iter().any(|row| key.is(row)) => return None,
+        _ if key.is(&table::CONTACT_POINTS) => "use `nodes.contacts` or `nodes.dns`",
+        _ if key.is(&table::TOKEN_FILE) => "set the token itself under `nodes.config`",
+        _ if key.is(&table::ZONE) => "use a group's `zone`",
+        Group::Security => "use `nodes.certificate` and the `certificate` fault",
+        Group::Cluster => "the simulator assigns member ids",
+        Group::Network | Group::InternalApi => {
+            "the simulator assigns addresses, and has no sockets or application messages"
+        }
+        Group::Management | Group::ManagementTls => "simulated nodes have no management port",
+    })
+}
+
+fn node(value: &Json, at: FilePosition) -> YamlNode {
+    let content = match value {
+        Json::Object(entries) => {
+            let name = |name: &String| YamlKey {
+                at,
+                text: name.clone(),
+            };
+            let entries = entries.iter();
+            YamlContent::Mapping(
+                entries
+                    .map(|(key, value)| (name(key), node(value, at)))
+                    .collect(),
+            )
+        }
+        Json::Array(items) => {
+            YamlContent::Sequence(items.iter().map(|item| node(item, at)).collect())
+        }
+        Json::Null => YamlContent::Null,
+        Json::String(text) => YamlContent::Scalar(text.clone()),
+        other => YamlContent::Scalar(other.to_string()),
+    };
+    YamlNode { at, content }
+}
