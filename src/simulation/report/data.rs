@@ -9,11 +9,11 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use super::impact::millis;
-use super::timeline::ChartSeries;
-use super::{FaultSpan, HtmlReportMeta, entries_until, micros, refused_joins, timeline_rows};
+use super::impact::{FaultImpact, millis};
+use super::refusals::{refused_joins, timeline_rows};
+use super::timeline::{ChartSeries, entries_until, micros};
 use crate::model::nodes::NodeId;
-use crate::scenario::FailedRule;
+use crate::scenario::{ExpectationLine, FailedRule, FaultSpan, ScenarioFailure, TlsUsage};
 use crate::transcript::{FaultPhase, PacketOutcome, Transcript, TranscriptEntry};
 use phalanx_common::{escape_line, needs_escaping};
 
@@ -23,6 +23,43 @@ const LINES_MAX: usize = 20_000;
 const MESSAGES_MAX: usize = 200_000;
 /// The largest cluster whose lanes stay in node order.
 const UNSORTED_LANES_MAX: usize = 12;
+
+/// Report details that aren't available from the transcript.
+#[derive(Clone, Debug, Default)]
+pub struct HtmlReportMeta<'a> {
+    /// The report's title.
+    pub title: &'a str,
+    /// A one- or two-sentence description of the run.
+    pub description: &'a str,
+    /// Whether the nodes used TLS, if known.
+    pub tls: Option<TlsUsage>,
+    /// A command that reproduces the run.
+    pub replay_command: &'a str,
+    /// The run's expectations. If `failure` refers to one of them, it is marked as failed.
+    pub expectations: Vec<ExpectationLine>,
+    /// Whether the run checked the protocol invariants.
+    pub checks_invariants: bool,
+    /// The failed invariant or expectation, or `None` if the run succeeded.
+    pub failure: Option<&'a ScenarioFailure>,
+    /// How long the run was planned to last.
+    pub duration: Duration,
+    /// How long the run really lasted, including any recovery check. A failed run's report ends at
+    /// the failure instead.
+    pub elapsed: Duration,
+    /// Node faults to draw, in addition to the network faults recorded in the transcript.
+    pub fault_spans: Vec<FaultSpan>,
+    /// The cluster's reaction to each fault, as measured by [`fault_impacts`].
+    pub impacts: &'a [FaultImpact],
+    /// Each node's final view, one line per node.
+    pub views: Vec<String>,
+    /// Where the initially visible time range ends.
+    ///
+    /// If `None`, the page opens on the seconds around the failure. For a successful run, it opens
+    /// on the whole run.
+    pub shown_until: Option<Duration>,
+    /// Whether to link to an `index.html` in the same directory.
+    pub has_index: bool,
+}
 
 /// A line in the report's transcript.
 struct Line {

@@ -30,10 +30,8 @@ mod sweep;
 mod timeline;
 mod views;
 
-use std::time::Duration;
-
-use super::scenario::{ExpectationLine, FaultSpan, ScenarioFailure, TlsUsage};
-use super::transcript::{Transcript, TranscriptEntry};
+use super::transcript::Transcript;
+pub use data::HtmlReportMeta;
 use data::data;
 pub use impact::{EarlyDetection, FaultImpact, OverlappingFault, fault_impacts};
 #[doc(hidden)]
@@ -45,43 +43,6 @@ use phalanx_common::escape_line;
 pub use refusals::{RefusedJoins, TimelineRow, refused_joins, timeline_rows};
 #[doc(hidden)]
 pub use sweep::summarize_impacts;
-
-/// Report details that aren't available from the transcript.
-#[derive(Clone, Debug, Default)]
-pub struct HtmlReportMeta<'a> {
-    /// The report's title.
-    pub title: &'a str,
-    /// A one- or two-sentence description of the run.
-    pub description: &'a str,
-    /// Whether the nodes used TLS, if known.
-    pub tls: Option<TlsUsage>,
-    /// A command that reproduces the run.
-    pub replay_command: &'a str,
-    /// The run's expectations. If `failure` refers to one of them, it is marked as failed.
-    pub expectations: Vec<ExpectationLine>,
-    /// Whether the run checked the protocol invariants.
-    pub checks_invariants: bool,
-    /// The failed invariant or expectation, or `None` if the run succeeded.
-    pub failure: Option<&'a ScenarioFailure>,
-    /// How long the run was planned to last.
-    pub duration: Duration,
-    /// How long the run really lasted, including any recovery check. A failed run's report ends at
-    /// the failure instead.
-    pub elapsed: Duration,
-    /// Node faults to draw, in addition to the network faults recorded in the transcript.
-    pub fault_spans: Vec<FaultSpan>,
-    /// The cluster's reaction to each fault, as measured by [`fault_impacts`].
-    pub impacts: &'a [FaultImpact],
-    /// Each node's final view, one line per node.
-    pub views: Vec<String>,
-    /// Where the initially visible time range ends.
-    ///
-    /// If `None`, the page opens on the seconds around the failure. For a successful run, it opens
-    /// on the whole run.
-    pub shown_until: Option<Duration>,
-    /// Whether to link to an `index.html` in the same directory.
-    pub has_index: bool,
-}
 
 /// Renders a run as an HTML page.
 #[must_use]
@@ -98,18 +59,6 @@ pub fn page(transcript: &Transcript, meta: &HtmlReportMeta<'_>) -> String {
         .replace("{data}", &json)
 }
 
-/// Returns the entries up to and including the microsecond `end`.
-fn entries_until(transcript: &Transcript, end: u64) -> &[TranscriptEntry] {
-    let entries = transcript.entries();
-    let len = entries.partition_point(|entry| micros(transcript.elapsed(entry.at())) <= end);
-    &entries[..len]
-}
-
-/// Converts to microseconds, the unit used by the page.
-fn micros(time: Duration) -> u64 {
-    u64::try_from(time.as_micros()).unwrap_or(u64::MAX)
-}
-
 /// Escapes a line of text for HTML, including braces, which the templates use for placeholders.
 fn escape(text: &str) -> String {
     escape_line(text)
@@ -121,6 +70,8 @@ fn escape(text: &str) -> String {
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use super::*;
     use crate::{FaultRule, Network, NetworkOptions};
 

@@ -14,10 +14,9 @@ use tokio::task::{JoinError, JoinHandle};
 use tokio::time::sleep;
 
 use super::Testbed;
-use super::failure::{Failure, FirstFailure};
+use super::failure::{Failure, FirstFailure, TestError};
 use super::processes::current_process;
 use super::roster::{Roster, name};
-use super::run::TestError;
 use crate::model::nodes::NodeId;
 use crate::model::rng::SimRng;
 use crate::scenario::{

@@ -7,6 +7,7 @@
 
 use std::any::Any;
 use std::cell::RefCell;
+use std::error::Error;
 use std::panic::{self, Location, PanicHookInfo};
 use std::path::{Component, Path, PathBuf};
 use std::sync::{Arc, OnceLock, Weak};
@@ -21,6 +22,8 @@ thread_local! {
     /// The run that owns this thread.
     static CURRENT: RefCell<Option<Arc<FirstFailure>>> = const { RefCell::new(None) };
 }
+
+pub(super) type TestError = Box<dyn Error + Send + Sync>;
 
 /// Why a run failed.
 #[derive(Clone, Debug)]

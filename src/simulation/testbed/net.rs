@@ -22,7 +22,7 @@ use tokio::sync::Notify;
 use tokio::sync::mpsc::{Sender, UnboundedSender};
 use tokio::time::Instant;
 
-use super::addresses::AddressTable;
+use super::address_table::AddressTable;
 use super::nodes::RunningNodes;
 use crate::model::ca::{CertValidity, CertificateAuthority, NodeCertificate};
 use crate::model::fabric::{NetworkFabric, RETRANSMIT_TIMEOUT, SYN_RETRANSMIT_TIMEOUT};

@@ -17,7 +17,7 @@ use tracing::subscriber::NoSubscriber;
 
 use super::Testbed;
 use super::chaos::fault_list;
-use super::failure::{Failure, FirstFailure};
+use super::failure::{Failure, FirstFailure, TestError};
 use super::logs::RunSubscriber;
 use super::processes::TestbedProcesses;
 use super::sockets::{SharedNet, seed_tls};
@@ -25,7 +25,6 @@ use super::summary::FailedRun;
 use crate::scenario::{TimelineEntry, drop_ranges, parse_timeline};
 use phalanx_common::ErrorChain;
 
-pub(super) type TestError = Box<dyn Error + Send + Sync>;
 /// A type-erased test, so that the runner isn't compiled again for every caller.
 type Test<'a> = &'a dyn Fn(Testbed) -> LocalBoxFuture<'a, Result<(), TestError>>;
 

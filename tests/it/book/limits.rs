@@ -48,7 +48,7 @@ const LIMITS: &[(&str, &str, &str)] = &[
     ("**Commands**", "", ""),
     ("a node's response", "cli/client/response.rs", "{RESPONSE_LEN_MAX bytes}, or {ARRAY_LEN_MAX bytes} for all members' metadata"),
     ("members that `doctor` tests", "protocol/wire/frame/mod.rs", "{PEER_CHECKS_MAX}"),
-    ("`local`", "cli/commands/local/mod.rs", "{nodes} nodes"),
+    ("`local`", "cli/commands/local/args.rs", "{nodes} nodes"),
     ("`certs dev`", "cli/commands/certs/dev.rs", "{nodes} nodes and {days} days"),
     ("`certs ca`", "cli/commands/certs/ca.rs", "{days} days"),
     ("`certs node`", "cli/commands/certs/node.rs", "{days} days"),
@@ -87,7 +87,7 @@ fn docs_state_the_enforced_limits() {
 fn lookup(file: &str, name: &str) -> Option<u64> {
     let source = fs::read_to_string(repository().join("src").join(file)).ok()?;
     let constant = format!(r"const {name}: \w+ = ([^;]+);");
-    let flag = format!(r"range\(1\.\.=(\w+)\)\)\]\s+{name}:");
+    let flag = format!(r"range\(1\.\.=(\w+)\)\)\]\s+(?:pub\(super\) )?{name}:");
     let expression = [constant, flag]
         .iter()
         .find_map(|pattern| Regex::new(pattern).unwrap().captures(&source))?;

@@ -14,8 +14,8 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::outsider::Outsider;
 use super::plan::{LocalClusterPlan, LocalNodePlan};
-use super::poll_delay;
 use super::progress::STALL_TIMEOUT;
+use super::view_poller::poll_delay;
 use crate::client;
 use crate::term::output::OutputFormat;
 use phalanx_admin::{ConnectionView, MetadataView};

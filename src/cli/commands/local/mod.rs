@@ -5,14 +5,16 @@
 //!
 //! | module | responsibility |
 //! |---|---|
+//! | `args` | the command's arguments |
 //! | `checks` | what `--check` observes once the cluster has formed |
 //! | `outsider` | nodes that the cluster should refuse |
 //! | `overrides` | which of the user's `ZEEBE_…` variables are passed on |
 //! | `plan` | each node's ports, certificates, environment and log file |
 //! | `progress` | whether a cluster is still forming or has stalled |
 //! | `view_matrix` | how the nodes see each other |
-//! | `view_poller` | keeping the running table up to date |
+//! | `view_poller` | how often to poll, and keeping the running table up to date |
 
+mod args;
 mod checks;
 mod outsider;
 mod overrides;
@@ -37,43 +39,16 @@ use crate::term::exit::{CommandError, CommandResult, ExitStatus};
 use crate::term::output::{OutputFormat, columns, stdout_closed};
 use crate::term::terminal::CLEAR;
 use crate::term::traffic::TrafficProtection;
+pub(crate) use args::LocalClusterArgs;
 use checks::{Check, CheckFailure};
 use phalanx_common::escape_line;
 use phalanx_node::NodeConfig;
 use plan::LocalClusterPlan;
 use progress::{Progress, STALL_TIMEOUT};
 use view_matrix::MemberStateMatrix;
-use view_poller::ViewPoller;
+use view_poller::{DRAW_INTERVAL, ViewPoller, poll_delay};
 
-/// The minimum delay between polls with `--check`, which limits the precision of its timings.
-const CHECK_INTERVAL: Duration = Duration::from_millis(20);
-/// How often the table is refreshed.
-const DRAW_INTERVAL: Duration = Duration::from_millis(500);
 const LEAVING: &str = "waiting for the nodes to leave; press Ctrl-C to kill them";
-
-#[derive(Debug, clap::Args)]
-pub(crate) struct LocalClusterArgs {
-    /// Number of nodes, 1 to 100.
-    #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u16).range(1..=100))]
-    nodes: u16,
-    /// Enable TLS with generated certificates.
-    #[arg(long)]
-    tls: bool,
-    /// Form the cluster, test its TLS, gossip and replication, then shut it down. Exits with 1 if a
-    /// check fails or makes no progress for 15 seconds. Skips checks that the settings prevent.
-    #[arg(long)]
-    check: bool,
-    /// Give node i port N+10i and management port N+10i+5 (default: 26502+10i and 9600+10i, or
-    /// free ports if those are taken or with --check).
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..))]
-    base_port: Option<u16>,
-    /// Keep logs even on success.
-    #[arg(long)]
-    keep: bool,
-    /// Output format.
-    #[arg(long, short = 'o', alias = "output", default_value = "human")]
-    format: OutputFormat,
-}
 
 pub(crate) fn run(args: &LocalClusterArgs) -> CommandResult {
     let out = NonBlockingWriter::new(io::stdout());
@@ -404,12 +379,6 @@ fn is_failure(status: process::ExitStatus) -> bool {
         // Our other error codes, and a panic on the main thread.
         code => matches!(code, Some(2..=4 | 101)),
     }
-}
-
-/// Returns how long `--check` should wait before polling again. Slow responses mean that the nodes
-/// are short of CPU, which polling makes worse.
-fn poll_delay(polled_at: Instant) -> Duration {
-    polled_at.elapsed().clamp(CHECK_INTERVAL, DRAW_INTERVAL)
 }
 
 fn interrupted(signal: &str) -> CommandError {

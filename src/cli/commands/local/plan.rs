@@ -11,7 +11,7 @@ use hyper::Uri;
 use tokio::net::TcpSocket;
 use tokio::process::{Child, Command};
 
-use super::LocalClusterArgs;
+use super::args::LocalClusterArgs;
 use super::overrides::Overrides;
 use crate::client::parse_admin_url;
 use crate::term::error::ErrorReport;

@@ -6,9 +6,13 @@ use hyper::Uri;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
-use super::DRAW_INTERVAL;
 use super::plan::{LocalClusterPlan, LocalNodePlan};
 use super::view_matrix::{MemberStateMatrix, MemberStates, fetch_states};
+
+/// The minimum delay between polls with `--check`, which limits the precision of its timings.
+const CHECK_INTERVAL: Duration = Duration::from_millis(20);
+/// How often the table is refreshed.
+pub(super) const DRAW_INTERVAL: Duration = Duration::from_millis(500);
 
 /// How long a silent node's last view stays in the table while the other nodes respond quickly.
 const VIEW_TTL_MIN: Duration = Duration::from_secs(2);
@@ -79,6 +83,12 @@ fn expire(views: &mut [Option<PolledView>], now: Instant) {
     for view in views {
         view.take_if(|view| now > view.received_at + ttl);
     }
+}
+
+/// Returns how long `--check` should wait before polling again. Slow responses mean that the nodes
+/// are short of CPU, which polling makes worse.
+pub(super) fn poll_delay(polled_at: Instant) -> Duration {
+    polled_at.elapsed().clamp(CHECK_INTERVAL, DRAW_INTERVAL)
 }
 
 #[cfg(test)]

@@ -7,7 +7,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use super::printable;
+use crate::term::escape;
 use crate::term::output::one_line;
 use phalanx_config::MembershipSetting;
 use phalanx_simulation::scenario::LoadedScenario;
@@ -22,7 +22,7 @@ pub(super) fn load(
     for path in paths {
         match files_below(path, &mut HashSet::new()) {
             Ok(files) if files.is_empty() => {
-                problems.push(format!("no .yaml files in {}", printable(path)))
+                problems.push(format!("no .yaml files in {}", escape::path(path)))
             }
             Ok(files) => {
                 for file in files {
@@ -44,7 +44,7 @@ pub(super) fn load(
 
 /// Skips the directories in `visited`, since links can lead back to them.
 fn files_below(path: &Path, visited: &mut HashSet<PathBuf>) -> Result<Vec<PathBuf>, String> {
-    let unreadable = |error| format!("cannot read {}: {error}", printable(path));
+    let unreadable = |error| format!("cannot read {}: {error}", escape::path(path));
     if !fs::metadata(path).map_err(unreadable)?.is_dir() {
         return Ok(vec![path.to_owned()]);
     }
@@ -60,7 +60,7 @@ fn files_below(path: &Path, visited: &mut HashSet<PathBuf>) -> Result<Vec<PathBu
                 .metadata()
                 .is_ok_and(|it| !it.is_file() && !it.is_dir())
         {
-            return Err(format!("{} is not a regular file", printable(&entry)));
+            return Err(format!("{} is not a regular file", escape::path(&entry)));
         }
         if is_scenario || entry.is_dir() {
             files.extend(files_below(&entry, visited)?);

@@ -2,12 +2,14 @@
 //!
 //! | module | responsibility |
 //! |---|---|
+//! | `args` | the command's arguments |
 //! | `files` | finding scenarios |
 //! | `overrides` | reading a broker's membership settings |
 //! | `seed_sweep` | running every scenario and seed in parallel |
 //! | `pages` | writing HTML reports |
 //! | `report` | printing the results |
 
+mod args;
 mod files;
 mod overrides;
 mod pages;
@@ -15,87 +17,16 @@ mod report;
 mod seed_sweep;
 
 use std::fs;
-use std::path::{Path, PathBuf};
-use std::str::FromStr;
 
 use serde_json::json;
 
 use crate::term::exit::{CommandError, CommandResult, ExitStatus};
 use crate::term::output::{OutputFormat, print, print_json, print_stderr};
+pub(crate) use args::SimulateArgs;
 use overrides::Overrides;
 use phalanx_common::escape_line;
 use phalanx_simulation::scenario;
 use report::SeedSweepReporter;
-
-#[derive(Debug, clap::Args)]
-pub(crate) struct SimulateArgs {
-    /// Scenario files or directories.
-    #[arg(required_unless_present = "schema", value_name = "FILE|DIR")]
-    files: Vec<PathBuf>,
-    /// A range of seeds, like 1..20, or a single seed, like 7.
-    #[arg(long, value_name = "A..B", default_value = "1")]
-    seeds: SeedRange,
-    /// Broker configuration whose `cluster.membership` settings and `udpEnabled`, including
-    /// `ZEEBE_…` variables, override the scenario's. Its other settings are ignored.
-    #[arg(long, value_name = "FILE")]
-    config: Option<PathBuf>,
-    /// Number of threads, up to the default of one per CPU.
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..))]
-    jobs: Option<u16>,
-    /// Run large scenarios with every seed, not just the first.
-    #[arg(long)]
-    large: bool,
-    /// Run each seed twice, exiting with 3 if the runs differ.
-    #[arg(long)]
-    twice: bool,
-    /// Where to write minimised versions of failing scenarios.
-    #[arg(long, value_name = "DIR", default_value = ".")]
-    shrink: PathBuf,
-    /// Don't minimise failing scenarios.
-    #[arg(long, conflicts_with = "shrink")]
-    no_shrink: bool,
-    /// Validate scenarios without running them.
-    #[arg(long)]
-    check: bool,
-    /// Print the JSON Schema for scenarios.
-    #[arg(long, exclusive = true)]
-    schema: bool,
-    /// Write an HTML report per run to this directory.
-    #[arg(long, value_name = "DIR")]
-    report: Option<PathBuf>,
-    /// Output format.
-    #[arg(long, short = 'o', alias = "output", default_value = "human")]
-    format: OutputFormat,
-}
-
-/// An inclusive range of seeds.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct SeedRange {
-    first: u64,
-    last: u64,
-}
-
-impl FromStr for SeedRange {
-    type Err = String;
-
-    fn from_str(text: &str) -> Result<Self, String> {
-        let (first, last) = text.split_once("..").unwrap_or((text, text));
-        let seed = |text: &str| {
-            text.trim()
-                .parse()
-                .map_err(|_| format!("invalid seed {text:?}; expected a number or range like 1..5"))
-        };
-        let first = seed(first)?;
-        let last = seed(last)?;
-        if first <= last {
-            Ok(Self { first, last })
-        } else {
-            Err(format!(
-                "the range {first}..{last} is empty; put the smaller number first"
-            ))
-        }
-    }
-}
 
 pub(crate) fn run(args: &SimulateArgs) -> CommandResult {
     if args.schema {
@@ -137,18 +68,16 @@ pub(crate) fn run(args: &SimulateArgs) -> CommandResult {
     reporter.finish(&jobs)
 }
 
-fn printable(path: &Path) -> String {
-    escape_line(&path.to_string_lossy())
-}
-
 #[cfg(test)]
 mod tests {
+    use std::path::Path;
     use std::process::ExitCode;
     use std::sync::Arc;
 
     use clap::Parser;
     use phalanx_test_support::{assert_child_passes, child_test, is_child_test};
 
+    use super::args::SeedRange;
     use super::seed_sweep::{SeedRun, SeedRunResult};
     use super::*;
     use crate::{Cli, CliCommand};

@@ -8,8 +8,8 @@ use std::path::{Path, PathBuf};
 
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 
-use super::printable;
 use super::seed_sweep::{SeedRun, SeedRunResult};
+use crate::term::escape;
 use crate::term::output::{print_stderr, print_warning};
 use phalanx_common::needs_escaping;
 use phalanx_gossip::wire::hash::short_hash;
@@ -120,7 +120,7 @@ pub(super) fn start_index(directory: &Path, runs: usize) -> bool {
             print_warning(format!(
                 "not overwriting {}, which isn't an index of reports; give --report a directory \
                  of its own",
-                printable(&file)
+                escape::path(&file)
             ));
             false
         }
@@ -243,10 +243,13 @@ impl PageIndex {
 
     fn announce(&mut self, what: &str, file: &Path, written: &io::Result<()>) {
         match written {
-            Ok(()) => print_stderr(format!("{what}: {}", printable(file))),
+            Ok(()) => print_stderr(format!("{what}: {}", escape::path(file))),
             Err(error) => {
                 self.has_unwritten_pages = true;
-                print_stderr(format!("error: cannot write {}: {error}", printable(file)));
+                print_stderr(format!(
+                    "error: cannot write {}: {error}",
+                    escape::path(file)
+                ));
             }
         }
     }

@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::mpsc;
 use std::thread;
 
-use super::SimulateArgs;
+use super::args::SimulateArgs;
 use super::overrides::Overrides;
 use super::pages::{PageNames, extend_index, write_page};
 use phalanx_simulation::TranscriptDetail;

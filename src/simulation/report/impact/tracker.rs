@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use super::{EarlyDetection, FaultImpact, OverlappingFault, millis};
+use super::figures::{EarlyDetection, FaultImpact, OverlappingFault, millis};
 use crate::model::nodes::{NodeId, components, list_names};
 use crate::scenario::PlannedFault;
 use crate::transcript::Transcript;

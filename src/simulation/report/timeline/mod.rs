@@ -7,10 +7,10 @@ use std::collections::BTreeMap;
 
 use super::series::{Severity, TimeSeries};
 use super::views::{ClusterViews, StateCounts};
-use super::{entries_until, micros};
 use crate::model::nodes::NodeId;
 use crate::transcript::{FaultPhase, ProcessState, Transcript, TranscriptEntry};
 use phalanx_gossip::member::MemberState;
+use std::time::Duration;
 
 /// The maximum number of steps in the lanes and the curve together, at about 25 bytes each.
 const STEPS_MAX: usize = 60_000;
@@ -209,6 +209,18 @@ impl Severity for Option<usize> {
 /// Statuses are only labels to the report, so they all rank the same.
 impl Severity for &str {
     fn severity(self) -> impl Ord {}
+}
+
+/// Returns the entries up to and including the microsecond `end`.
+pub(super) fn entries_until(transcript: &Transcript, end: u64) -> &[TranscriptEntry] {
+    let entries = transcript.entries();
+    let len = entries.partition_point(|entry| micros(transcript.elapsed(entry.at())) <= end);
+    &entries[..len]
+}
+
+/// Converts to microseconds, the unit used by the page.
+pub(super) fn micros(time: Duration) -> u64 {
+    u64::try_from(time.as_micros()).unwrap_or(u64::MAX)
 }
 
 #[cfg(test)]
