@@ -6,10 +6,16 @@ use tempfile::TempDir;
 use super::simulate_report::{assert_labels_are_legible, open_page, simulate};
 use crate::support::webdriver::{BrowserPage, Viewport};
 
+/// Opens a desktop-sized window, with a directory for reports.
+fn open_browser() -> Option<(BrowserPage, TempDir)> {
+    let page = BrowserPage::open()?;
+    page.emulate("light", Viewport::DESKTOP);
+    Some((page, TempDir::new().unwrap()))
+}
+
 /// Simulates a scenario and opens its report at `fragment`.
 fn open_report(page: &BrowserPage, dir: &TempDir, scenario: &str, fragment: &str) {
     simulate(dir, &[("a.yaml", scenario)], "1");
-    page.emulate("light", Viewport::DESKTOP);
     open_page(page, dir, &format!("a-1.html#{fragment}"));
 }
 
@@ -36,10 +42,9 @@ fn count(page: &BrowserPage, selector: &str) -> Value {
 #[ignore = "slow; run by `.ci/run book`"]
 #[test]
 fn browser_report_shows_the_death_that_failed_the_run() {
-    let Some(page) = BrowserPage::open() else {
+    let Some((page, dir)) = open_browser() else {
         return;
     };
-    let dir = TempDir::new().unwrap();
     for (nodes, down) in [(3, 0), (3, 100), (3, 700), (30, 100)] {
         let scenario = format!(
             "nodes: {{count: {nodes}}}\n\
@@ -67,10 +72,9 @@ fn browser_report_shows_the_death_that_failed_the_run() {
 #[ignore = "slow; run by `.ci/run book`"]
 #[test]
 fn browser_report_shows_instant_death_in_a_long_run() {
-    let Some(page) = BrowserPage::open() else {
+    let Some((page, dir)) = open_browser() else {
         return;
     };
-    let dir = TempDir::new().unwrap();
     for nodes in [3, 9] {
         let scenario = format!(
             "{{nodes: {{count: {nodes}}}, duration: 5m, timeline: [{{at: 2m, restart: {{nodes: n3}}}}]}}"
@@ -91,10 +95,9 @@ fn browser_report_shows_instant_death_in_a_long_run() {
 #[ignore = "slow; run by `.ci/run book`"]
 #[test]
 fn browser_report_bars_never_cover_each_other() {
-    let Some(page) = BrowserPage::open() else {
+    let Some((page, dir)) = open_browser() else {
         return;
     };
-    let dir = TempDir::new().unwrap();
     let scenario = "\
 nodes: {count: 6}
 duration: 300s
@@ -143,10 +146,9 @@ expect: {only_invariants: true}
 #[ignore = "slow; run by `.ci/run book`"]
 #[test]
 fn browser_report_shows_relevant_faults() {
-    let Some(page) = BrowserPage::open() else {
+    let Some((page, dir)) = open_browser() else {
         return;
     };
-    let dir = TempDir::new().unwrap();
     open_report(&page, &dir, OVERLAPPING, "from=7.2&to=7.8");
     let text = point_at(&page, page.locate("svg"));
     let all =
@@ -183,10 +185,9 @@ const CRASH: &str =
 #[ignore = "slow; run by `.ci/run book`"]
 #[test]
 fn browser_report_shows_stopped_observer_as_not_running() {
-    let Some(page) = BrowserPage::open() else {
+    let Some((page, dir)) = open_browser() else {
         return;
     };
-    let dir = TempDir::new().unwrap();
     open_report(&page, &dir, CRASH, "from=12&to=18");
     assert_eq!(count(&page, "path.down"), 2);
     let [x, y] = page.locate("path.down");
@@ -197,10 +198,9 @@ fn browser_report_shows_stopped_observer_as_not_running() {
 #[ignore = "slow; run by `.ci/run book`"]
 #[test]
 fn browser_report_zoom_clears_hover_text() {
-    let Some(page) = BrowserPage::open() else {
+    let Some((page, dir)) = open_browser() else {
         return;
     };
-    let dir = TempDir::new().unwrap();
     open_report(&page, &dir, CRASH, "");
     let [_, y] = page.locate("svg");
     let stale = point_at(&page, [200, y]);
@@ -212,10 +212,9 @@ fn browser_report_zoom_clears_hover_text() {
 #[ignore = "slow; run by `.ci/run book`"]
 #[test]
 fn browser_report_double_click_on_name_keeps_zoom() {
-    let Some(page) = BrowserPage::open() else {
+    let Some((page, dir)) = open_browser() else {
         return;
     };
-    let dir = TempDir::new().unwrap();
     open_report(&page, &dir, CRASH, "from=12&to=18");
     // Separate WebDriver commands can be too far apart to count as a double click.
     let double_click = |[x, y]: [i64; 2]| {

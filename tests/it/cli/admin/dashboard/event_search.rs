@@ -4,21 +4,17 @@ use std::assert_matches;
 
 use serde_json::json;
 
-use super::{search, visit};
+use super::{search, visit_cluster};
 use crate::cli::daemon::log_flood::{INVALID_FRAME, send_and_close};
-use crate::cli::fixture::{BrokerFixture, BrokerSecurity, TIMEOUT, alive, all_but, wait_for_view};
+use crate::cli::fixture::{BrokerSecurity, TIMEOUT, alive, all_but, wait_for_view};
 use crate::support::wait_until;
-use crate::support::webdriver::BrowserPage;
 
 #[ignore = "slow; run by `.ci/run book`"]
 #[test]
 fn browser_dashboard_searches_events_by_id_and_words() {
-    let Some(page) = BrowserPage::open() else {
+    let Some((page, fixture, mut brokers)) = visit_cluster(3) else {
         return;
     };
-    let fixture = BrokerFixture::new(3);
-    let mut brokers = fixture.start_cluster(&[const { BrokerSecurity::Plain }; 3]);
-    visit(&page, &fixture);
     for _ in 0..2 {
         drop(brokers.pop());
         wait_for_view(&[&brokers[0]], &all_but(0..3, 2, "dead"));
@@ -55,12 +51,9 @@ fn browser_dashboard_searches_events_by_id_and_words() {
 #[ignore = "slow; run by `.ci/run book`"]
 #[test]
 fn browser_dashboard_finds_unlisted_members() {
-    let Some(page) = BrowserPage::open() else {
+    let Some((page, _fixture, _brokers)) = visit_cluster(1) else {
         return;
     };
-    let fixture = BrokerFixture::new(1);
-    let _brokers = fixture.start_cluster(&[BrokerSecurity::Plain]);
-    visit(&page, &fixture);
     page.run(
         "const realFetch = fetch;
         fetch = async (url, ...rest) => {
@@ -82,12 +75,9 @@ fn browser_dashboard_finds_unlisted_members() {
 #[ignore = "slow; run by `.ci/run book`"]
 #[test]
 fn browser_dashboard_finds_every_pasted_event() {
-    let Some(page) = BrowserPage::open() else {
+    let Some((page, fixture, mut brokers)) = visit_cluster(3) else {
         return;
     };
-    let fixture = BrokerFixture::new(3);
-    let mut brokers = fixture.start_cluster(&[const { BrokerSecurity::Plain }; 3]);
-    visit(&page, &fixture);
     page.wait_for("#timeline", "gained quorum");
     brokers.truncate(1);
     for _ in 0..2 {

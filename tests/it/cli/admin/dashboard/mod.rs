@@ -211,12 +211,9 @@ fn browser_dashboard_shows_past_events_immediately() {
 #[ignore = "slow; run by `.ci/run book`"]
 #[test]
 fn browser_dashboard_follows_metadata() {
-    let Some(page) = BrowserPage::open() else {
+    let Some((page, fixture, mut brokers)) = visit_cluster(2) else {
         return;
     };
-    let fixture = BrokerFixture::new(2);
-    let mut brokers = fixture.start_cluster(&[BrokerSecurity::Plain, BrokerSecurity::Plain]);
-    visit(&page, &fixture);
     page.wait_for("#metadata", "phalanx metadata set KEY VALUE");
     let markup = "<img src=x onerror=alert(1)>";
     set_metadata(&fixture, 1, markup, markup);
@@ -295,6 +292,16 @@ pub(crate) fn visit(page: &BrowserPage, fixture: &BrokerFixture) {
         is_served.then_some(()).ok_or(head)
     });
     page.navigate(&fixture.admin_url(0));
+}
+
+/// Starts a plaintext cluster and opens broker 0's dashboard, unless there is no browser.
+fn visit_cluster(size: u16) -> Option<(BrowserPage, BrokerFixture, Vec<BrokerProcess>)> {
+    let page = BrowserPage::open()?;
+    let fixture = BrokerFixture::new(size);
+    let security: Vec<_> = (0..size).map(|_| BrokerSecurity::Plain).collect();
+    let brokers = fixture.start_cluster(&security);
+    visit(&page, &fixture);
+    Some((page, fixture, brokers))
 }
 
 fn assert_connectivity_check(page: &BrowserPage) {
@@ -683,12 +690,9 @@ fn browser_dashboard_matrix_agrees_with_doctor() {
 #[ignore = "slow; run by `.ci/run book`"]
 #[test]
 fn browser_dashboard_keeps_failed_test_after_member_returns() {
-    let Some(page) = BrowserPage::open() else {
+    let Some((page, _fixture, brokers)) = visit_cluster(3) else {
         return;
     };
-    let fixture = BrokerFixture::new(3);
-    let brokers = fixture.start_cluster(&[const { BrokerSecurity::Plain }; 3]);
-    visit(&page, &fixture);
     page.wait_for("#verdict", "All 3 members are alive");
     brokers[2].process.stop();
     page.run("document.getElementById('check-pairs').click()");
@@ -707,12 +711,9 @@ fn browser_dashboard_keeps_failed_test_after_member_returns() {
 #[ignore = "slow; run by `.ci/run book`"]
 #[test]
 fn browser_dashboard_drops_ticks_of_member_that_died_and_returned() {
-    let Some(page) = BrowserPage::open() else {
+    let Some((page, _fixture, brokers)) = visit_cluster(3) else {
         return;
     };
-    let fixture = BrokerFixture::new(3);
-    let brokers = fixture.start_cluster(&[const { BrokerSecurity::Plain }; 3]);
-    visit(&page, &fixture);
     page.wait_for("#verdict", "All 3 members are alive");
     let set_hidden = |is_hidden: bool| {
         page.run(&format!(
@@ -833,12 +834,9 @@ fn browser_dashboard_follows_gateway_without_losing_focus() {
 #[ignore = "slow; run by `.ci/run book`"]
 #[test]
 fn browser_dashboard_keeps_time_in_member_id() {
-    let Some(page) = BrowserPage::open() else {
+    let Some((page, fixture, _brokers)) = visit_cluster(2) else {
         return;
     };
-    let fixture = BrokerFixture::new(2);
-    let _brokers = fixture.start_cluster(&[BrokerSecurity::Plain, BrokerSecurity::Plain]);
-    visit(&page, &fixture);
     let id = "web-2026-01-05T20:00:00Z";
     let args = format!(
         "gateway --id {id} --bind 127.0.0.1:0 --management-port=-1 --join 127.0.0.1:{}",
