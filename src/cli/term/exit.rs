@@ -7,7 +7,6 @@ use clap::error::{ContextKind, ContextValue};
 
 use super::error::ErrorReport;
 use super::output::{print_stderr, warnings};
-use super::terminal::wrap;
 use phalanx_common::escape_line;
 use phalanx_config::schema::table;
 use phalanx_config::{ConfigError, mask_tokens};
@@ -137,8 +136,11 @@ pub(crate) const EXIT_CODES: [(u8, &str); 6] = [
 
 /// Formats the exit codes for the end of the help.
 pub(crate) fn exit_codes_help() -> String {
-    let lines = EXIT_CODES.map(|(number, meaning)| wrap(&format!("{number:<4}{meaning}"), 78));
-    format!("Exit codes:\n{}", lines.join("\n")).replace('\n', "\n  ")
+    let options = textwrap::Options::new(80)
+        .initial_indent("  ")
+        .subsequent_indent("      ");
+    let fill = |(number, meaning)| textwrap::fill(&format!("{number:<4}{meaning}"), &options);
+    format!("Exit codes:\n{}", EXIT_CODES.map(fill).join("\n"))
 }
 
 /// Prints a clap error. Help and version requests count as success, and anything else as a usage

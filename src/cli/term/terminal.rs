@@ -1,4 +1,4 @@
-//! Terminal colours, progress lines and text wrapping.
+//! Terminal colours and progress lines.
 
 use std::env;
 use std::io::{self, IsTerminal, Write};
@@ -65,25 +65,6 @@ pub(crate) fn clip(line: &str, width: usize) -> String {
         .collect()
 }
 
-/// Wraps a line at word boundaries to fit `width` characters, indenting the continuation lines.
-pub(crate) fn wrap(line: &str, width: usize) -> String {
-    const INDENT: &str = "    ";
-    let mut words = line.split(' ');
-    let mut text = words.next().unwrap_or_default().to_owned();
-    let mut column = text.chars().count();
-    for word in words {
-        let len = word.chars().count();
-        if column + 1 + len > width {
-            text += &format!("\n{INDENT}{word}");
-            column = INDENT.len() + len;
-        } else {
-            text += &format!(" {word}");
-            column += 1 + len;
-        }
-    }
-    text
-}
-
 /// A progress line on standard error that is erased on drop. Nothing is shown unless standard error
 /// is a terminal.
 #[derive(Debug, Default)]
@@ -116,12 +97,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn long_lines_break_between_words() {
-        assert_eq!(
-            wrap("12:00  member 2 is dead", 15),
-            "12:00  member 2\n    is dead"
-        );
-        assert_eq!(wrap("a  b", usize::MAX), "a  b");
+    fn long_lines_are_clipped() {
         assert_eq!([clip("äbcd", 4), clip("äbcde", 4)], ["äbcd", "äbc…"]);
     }
 

@@ -9,7 +9,6 @@ use bincode::{BorrowDecode, Encode};
 use serde::{Deserialize, Serialize};
 
 use super::{Generation, Incarnation, MemberId, MemberState, MemberVersion};
-use phalanx_common::Hex;
 
 /// What a member publishes about itself. Applications see it through
 /// [`Member`](crate::swim::Member).
@@ -141,7 +140,7 @@ pub struct MetadataDigest(pub [u8; 16]);
 
 impl fmt::Debug for MetadataDigest {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}", Hex(&self.0))
+        f.write_str(&hex::encode(self.0))
     }
 }
 
@@ -151,7 +150,7 @@ pub struct IdentityDigest(pub [u8; 16]);
 
 impl fmt::Debug for IdentityDigest {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}", Hex(&self.0))
+        f.write_str(&hex::encode(self.0))
     }
 }
 

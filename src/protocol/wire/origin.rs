@@ -5,7 +5,7 @@ use std::fmt;
 use bincode::{BorrowDecode, Encode};
 use serde::{Serialize, Serializer};
 
-use phalanx_common::{Hex, Timestamp, UtcDateTime};
+use phalanx_common::{Timestamp, UtcDateTime};
 
 /// Identifies a cluster by when it was formed.
 ///
@@ -52,7 +52,7 @@ impl Serialize for ClusterOrigin {
 impl fmt::Display for ClusterOrigin {
     /// Formats the first four random bytes as hex.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}", Hex(&self.0[8..12]))
+        f.write_str(&hex::encode(&self.0[8..12]))
     }
 }
 

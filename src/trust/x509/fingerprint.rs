@@ -3,7 +3,6 @@
 use std::fmt;
 
 use super::certificate::sha256;
-use phalanx_common::Hex;
 
 /// The SHA-256 hash of a DER-encoded certificate or public key.
 ///
@@ -34,7 +33,7 @@ impl Fingerprint {
 impl fmt::Display for Fingerprint {
     /// Formats the fingerprint as 64 hex digits.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}", Hex(&self.0))
+        f.write_str(&hex::encode(self.0))
     }
 }
 

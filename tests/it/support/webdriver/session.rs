@@ -1,12 +1,13 @@
 //! A W3C WebDriver session, and the driver process that serves it.
 
-use std::io::{BufRead, BufReader, Read, Write};
-use std::net::{Ipv4Addr, TcpStream};
+use std::io::BufReader;
 use std::path::Path;
 
 use phalanx_test_support::{isolated_command, require, skip};
 use serde_json::{Value, json};
 use tempfile::TempDir;
+use ureq::Agent;
+use ureq::http::Request;
 
 use super::TIMEOUT;
 use crate::support::{ChildProcess, free_ports, wait_until};
@@ -84,38 +85,24 @@ fn driver_request(
     path: &str,
     body: Option<&Value>,
 ) -> Result<Value, String> {
-    let text = |error: std::io::Error| error.to_string();
-    let body = body.map(Value::to_string).unwrap_or_default();
-    let mut stream = TcpStream::connect((Ipv4Addr::LOCALHOST, port)).map_err(text)?;
-    stream.set_read_timeout(Some(TIMEOUT)).map_err(text)?;
-    write!(
-        stream,
-        "{method} {path} HTTP/1.1\r\nHost: 127.0.0.1:{port}\r\nContent-Type: application/json\r\nContent-Length: {}\r\n\r\n{body}",
-        body.len()
-    )
-    .map_err(text)?;
-    let mut reader = BufReader::new(stream);
-    let mut status = String::new();
-    let mut length = 0;
-    reader.read_line(&mut status).map_err(text)?;
-    loop {
-        let mut line = String::new();
-        reader.read_line(&mut line).map_err(text)?;
-        match line.trim_end().split_once(':') {
-            Some((name, value)) if name.eq_ignore_ascii_case("content-length") => {
-                length = value.trim().parse().map_err(|_| line.clone())?;
-            }
-            Some(_) => {}
-            None => break,
-        }
-    }
-    let mut response = vec![0; length];
-    reader.read_exact(&mut response).map_err(text)?;
-    let mut response: Value =
-        serde_json::from_slice(&response).map_err(|error| error.to_string())?;
-    if status.contains(" 200 ") {
-        Ok(response["value"].take())
-    } else {
-        Err(response.to_string())
+    let config = Agent::config_builder()
+        .proxy(None)
+        .max_redirects(0)
+        .http_status_as_error(false)
+        .timeout_global(Some(TIMEOUT));
+    let request = Request::builder()
+        .method(method)
+        .uri(format!("http://127.0.0.1:{port}{path}"))
+        .header("content-type", "application/json");
+    let agent = Agent::from(config.build());
+    let response = match body {
+        Some(body) => agent.run(request.body(body.to_string()).unwrap()),
+        None => agent.run(request.body(()).unwrap()),
+    };
+    let (head, body) = response.map_err(|error| error.to_string())?.into_parts();
+    match serde_json::from_reader::<_, Value>(BufReader::new(body.into_reader())) {
+        Ok(mut body) if head.status.is_success() => Ok(body["value"].take()),
+        Ok(body) => Err(body.to_string()),
+        Err(error) => Err(error.to_string()),
     }
 }
