@@ -212,6 +212,19 @@ impl NamespaceNetwork {
         })
     }
 
+    /// Waits until a node reports the given reachability and number of live members.
+    fn wait_for_reachability(&self, number: u32, reachability: &str, alive: usize) {
+        let args = ["members", "--format", "json"];
+        wait_until(&format!("node {number} is {reachability}"), TIMEOUT, || {
+            let (_, stdout, stderr) = run(&mut self.phalanx(number, &args, &[]));
+            let view: Value = serde_json::from_str(&stdout).map_err(|_| stderr)?;
+            let members = view["members"].as_array().unwrap();
+            let seen = members.iter().filter(|it| it["state"] == "alive").count();
+            let is_reported = view["reachability"] == reachability && seen == alive;
+            is_reported.then_some(()).ok_or(stdout)
+        });
+    }
+
     fn wait_for_quorum(&self, number: u32, quorum: &str) {
         let args = ["members", "--format", "json"];
         wait_until(&format!("{quorum} at node {number}"), TIMEOUT, || {
@@ -550,6 +563,51 @@ fn tls_cluster_forms_despite_mtu_black_hole() {
         "0.0.0.0",
         "10.77.0.1:26502",
     );
+}
+
+/// Every other worker runs the binary in `PHALANX_PREVIOUS`, which `.ci/run upgrade` sets.
+#[ignore = "needs root; run by `.ci/run root`"]
+#[test]
+fn mixed_fleet_recovers_from_partition() {
+    const WORKERS: u32 = 7;
+    let Some(network) = NamespaceNetwork::new(WORKERS, &["10.77.0.N/24 dev eth0"]) else {
+        return;
+    };
+    let fixture = BrokerFixture::new(1);
+    let current = phalanx(&[]).get_program().to_owned();
+    let previous = std::env::var_os("PHALANX_PREVIOUS").unwrap_or_else(|| current.clone());
+    let start = |number: u32| {
+        let mut command = isolated_command("ip");
+        command
+            .args(["netns", "exec", &network.namespace(number)])
+            .arg([&current, &previous][number as usize % 2])
+            .args(["gateway", "--id", &format!("w{number}")])
+            .args(["--bind", &format!("10.77.0.{number}")])
+            .args(["--join", "10.77.0.1:26502,10.77.0.2:26502"]);
+        ChildProcess::spawn(&format!("w{number}"), &mut command, fixture.directory())
+    };
+    let _workers: Vec<_> = (1..=WORKERS).map(start).collect();
+    let wait_until_whole = || {
+        for number in 1..=WORKERS {
+            network.wait_for_reachability(number, "connected", WORKERS as usize);
+        }
+    };
+    wait_until_whole();
+
+    let cut = "define minority = { \"p5\", \"p6\", \"p7\" }\n\
+               table bridge cut {\n chain forward {\n  type filter hook forward priority 0;\n  \
+               ether type arp accept\n  \
+               iifname $minority oifname != $minority drop\n  \
+               iifname != $minority oifname $minority drop\n }\n}\n";
+    network.exec(0, &["nft", "-f", "-"], cut);
+    for number in 1..=4 {
+        network.wait_for_reachability(number, "connected", 4);
+    }
+    for number in 5..=WORKERS {
+        network.wait_for_reachability(number, "cut_off", 3);
+    }
+    network.exec(0, &["nft", "delete", "table", "bridge", "cut"], "");
+    wait_until_whole();
 }
 
 /// Confirms on a real network what the partition scenarios expect from the simulated one.
