@@ -209,3 +209,9 @@ fn fresh_deaths_are_not_reported_as_excused() {
 fn survivor_pings_its_replacements() {
     assert_eq!(run_history(210_222), Ok(()));
 }
+
+/// One worker kept counting an untrusted member that the rest had buried, so its view never matched.
+#[test]
+fn dead_untrusted_member_does_not_prevent_excusing() {
+    assert_eq!(run_history(211_776), Ok(()));
+}
