@@ -133,7 +133,11 @@ impl Node {
         if is_tracking(&core) {
             return;
         }
-        core.handle_environment_change(self.shared.clock.now(), EnvironmentChange::QuorumNeeded);
+        // Feeding the state machine on every call would hide a stalled driver from it.
+        if core.quorum().voters().next().is_some() {
+            let now = self.shared.clock.now();
+            core.handle_environment_change(now, EnvironmentChange::QuorumNeeded);
+        }
         if is_tracking(&core) {
             // The loop's next deadline has moved up, so wake it. If the queue is full, it is about
             // to wake anyway.
