@@ -94,6 +94,9 @@ impl<T: Copy> StatusReceiver<T> {
     }
 
     /// Returns the latest status without marking it as seen.
+    ///
+    /// Straight after the process has been paused, this can still be the status from before. The
+    /// methods on [`Node`](crate::Node) allow for a pause.
     #[must_use]
     pub fn borrow(&self) -> T {
         let correct = self.correction();
