@@ -217,10 +217,10 @@ impl NamespaceNetwork {
         let args = ["members", "--format", "json"];
         wait_until(&format!("node {number} is {reachability}"), TIMEOUT, || {
             let (_, stdout, stderr) = run(&mut self.phalanx(number, &args, &[]));
-            let view: Value = serde_json::from_str(&stdout).map_err(|_| stderr)?;
-            let members = view["members"].as_array().unwrap();
+            let members: Vec<Value> = serde_json::from_str(&stdout).map_err(|_| stderr)?;
+            let local = members.iter().find(|it| it["self"] == true).unwrap();
             let seen = members.iter().filter(|it| it["state"] == "alive").count();
-            let is_reported = view["reachability"] == reachability && seen == alive;
+            let is_reported = local["reachability"] == reachability && seen == alive;
             is_reported.then_some(()).ok_or(stdout)
         });
     }
