@@ -48,7 +48,7 @@ pub struct HtmlReportMeta<'a> {
     pub elapsed: Duration,
     /// Node faults to draw, in addition to the network faults recorded in the transcript.
     pub fault_spans: Vec<FaultSpan>,
-    /// The cluster's reaction to each fault, as measured by [`fault_impacts`].
+    /// The cluster's reaction to each fault, as measured by `fault_impacts`.
     pub impacts: &'a [FaultImpact],
     /// Each node's final view, one line per node.
     pub views: Vec<String>,
