@@ -1,6 +1,6 @@
 //! Loads a configuration by reading each source, resolving the settings and validating the result.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use crate::admin::AdminConfig;
 use crate::consumer::Consumer;
@@ -12,6 +12,7 @@ use crate::source::layer::Layer;
 use crate::source::reader::SourceReader;
 use crate::source::yaml::{self, YamlNode, YamlSyntaxError};
 use crate::source::{FlagValue, read_text};
+use crate::value::kind::ValueKind;
 use crate::value::mask::masked_path;
 use crate::{lint, validate};
 use phalanx_gossip::member::Role;
@@ -40,7 +41,10 @@ impl LoadedConfig {
         let missing = |setting: &Setting| {
             let key = setting.key;
             let is_effective = has_tls || !key.needs_tls();
-            let file: &PathBuf = setting.values().next().filter(|_| is_effective)?.get()?;
+            if key.spec.kind != ValueKind::Path || !is_effective {
+                return None;
+            }
+            let file = Path::new(setting.values().next()?.as_text()?);
             let text = format!("file {} does not exist", masked_path(file).display());
             (!file.exists()).then(|| Diagnostic::new(key, &setting.source, text, ""))
         };

@@ -141,8 +141,8 @@ impl SettingKey {
 
     /// Returns whether `text` parses to the key's default value.
     pub(crate) fn is_default(&self, text: &str) -> bool {
-        let parser = self.spec.parser;
-        !self.default.is_empty() && parser.parse(text.trim()) == parser.parse(self.default)
+        let kind = self.spec.kind;
+        !self.default.is_empty() && kind.parse(text.trim()) == kind.parse(self.default)
     }
 }
 

@@ -173,7 +173,7 @@ mod tests {
     fn settings_have_valid_default_and_help() {
         for key in keys() {
             let spec = key.spec;
-            let is_valid = key.default.is_empty() || spec.parser.parse(key.default).is_ok();
+            let is_valid = key.default.is_empty() || spec.kind.parse(key.default).is_ok();
             assert!(is_valid, "the default for {} should be valid", key.path);
             assert!(spec.help.ends_with('.'), "{}", key.path);
         }

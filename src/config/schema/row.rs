@@ -3,9 +3,8 @@
 use std::marker::PhantomData;
 use std::ops::Deref;
 
-use crate::value::kind::ValueKind;
-use crate::value::parsed::{SettingValue, Typed};
-use crate::value::types::{ValueParser, ValueType};
+use crate::value::kind::{SettingValue, ValueKind};
+use crate::value::typed::ValueType;
 use phalanx_gossip::member::Role;
 
 /// A handle for reading a setting with [`ResolvedSettings::get`](crate::ResolvedSettings::get).
@@ -15,7 +14,8 @@ use phalanx_gossip::member::Role;
 #[derive(Debug)]
 pub struct Row<T, S = Defaulted> {
     pub(super) spec: SettingSpec,
-    read_as: PhantomData<(T, S)>,
+    convert: fn(&SettingValue) -> Option<T>,
+    shape: PhantomData<S>,
 }
 
 /// The untyped part of a [`Row`], for code that treats all settings alike.
@@ -27,7 +27,6 @@ pub struct SettingSpec {
     pub name: &'static str,
     /// The value's type, or the element type for a list.
     pub kind: ValueKind,
-    pub(crate) parser: &'static dyn ValueParser,
     /// Whether the setting takes a list of values.
     pub is_list: bool,
     /// A one-line description.
@@ -160,17 +159,13 @@ impl<T> Row<T, Optional> {
         group: Group,
         help: &'static str,
         name: &'static str,
-        value: &'static ValueType<T>,
-    ) -> Self
-    where
-        T: Typed,
-    {
+        value: ValueType<T>,
+    ) -> Self {
         Self {
             spec: SettingSpec {
                 group,
                 name,
                 kind: value.kind,
-                parser: value,
                 is_list: false,
                 help,
                 inline: None,
@@ -181,7 +176,8 @@ impl<T> Row<T, Optional> {
                 sensitivity: None,
                 works_without_tls: false,
             },
-            read_as: PhantomData,
+            convert: value.convert,
+            shape: PhantomData,
         }
     }
 
@@ -205,7 +201,8 @@ impl<T> Row<T, Optional> {
     const fn reshape<S>(self) -> Row<T, S> {
         Row {
             spec: self.spec,
-            read_as: PhantomData,
+            convert: self.convert,
+            shape: PhantomData,
         }
     }
 }
@@ -246,13 +243,10 @@ impl<T, S: Shape> Row<T, S> {
         self
     }
 
-    /// Collects values that were parsed for this row.
-    pub(crate) fn read<'v>(&self, values: impl Iterator<Item = &'v SettingValue>) -> S::Of<T>
-    where
-        T: Clone + 'static,
-    {
-        let typed = values.map(|value| value.get().expect("a row should parse its own type"));
-        S::collect(typed.cloned())
+    /// Converts values that were parsed for this row.
+    pub(crate) fn read<'v>(&self, values: impl Iterator<Item = &'v SettingValue>) -> S::Of<T> {
+        let convert = |value| (self.convert)(value).expect("a valid value should fit its type");
+        S::collect(values.map(convert))
     }
 }
 

@@ -6,7 +6,7 @@ use super::inline_secrets;
 use super::setting::Setting;
 use crate::origin::SettingSource;
 use crate::value::MASK;
-use crate::value::parsed::SettingValue;
+use crate::value::kind::SettingValue;
 
 /// One line of `phalanx config show`, representing a scalar, a list element or an empty list.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -64,7 +64,11 @@ impl Setting {
     }
 
     fn display_value(&self, value: &SettingValue) -> DisplayValue {
-        if inline_secrets::must_mask(self.key, &value.to_string()) {
+        let is_masked = match value {
+            SettingValue::Text(text) => inline_secrets::must_mask(self.key, text),
+            _ => self.key.spec.is_secret(),
+        };
+        if is_masked {
             DisplayValue::Masked(MASK)
         } else {
             DisplayValue::Value(value.clone())

@@ -95,7 +95,7 @@ impl ResolvedSettings {
     /// # Ok::<(), phalanx_config::ConfigError>(())
     /// ```
     #[must_use]
-    pub fn get<T: Clone + 'static, S: Shape>(&self, row: &Row<T, S>) -> S::Of<T> {
+    pub fn get<T, S: Shape>(&self, row: &Row<T, S>) -> S::Of<T> {
         row.read(self.setting(row).values())
     }
 

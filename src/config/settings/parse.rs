@@ -1,16 +1,12 @@
 //! Parses a setting's text, explaining the mistakes that templates and shells tend to cause.
 
-use std::time::Duration;
-
 use super::inline_secrets;
 use super::setting::Setting;
 use crate::diagnostic::{Diagnostic, Diagnostics};
 use crate::schema::{SettingKey, table};
 use crate::source::layer::{RawText, RawValue};
-use crate::value::kind::ValueKind;
+use crate::value::kind::{SettingValue, ValueKind, is_wildcard};
 use crate::value::mask::mask_tokens;
-use crate::value::parse::is_wildcard;
-use crate::value::parsed::SettingValue;
 use crate::value::{MASK, contact_point, list};
 use phalanx_trust::IdentityRuleKind;
 
@@ -98,10 +94,10 @@ fn may_be_split_token(key: &SettingKey, elements: &[RawText<'_>]) -> bool {
 
 /// Warns about a unitless duration far below the default, which was probably meant as seconds.
 fn warn_of_missing_unit(key: &'static SettingKey, raw: RawText<'_>, diagnostics: &mut Diagnostics) {
-    let as_duration = |text| key.spec.parser.parse(text).ok()?.get::<Duration>().copied();
+    let kind = key.spec.kind;
     if let Ok(number @ 1..) = raw.text.trim().parse::<u32>()
-        && let Some(duration) = as_duration(raw.text.trim())
-        && let Some(default) = as_duration(key.default)
+        && let Ok(SettingValue::Duration(duration)) = kind.parse(raw.text.trim())
+        && let Ok(SettingValue::Duration(default)) = kind.parse(key.default)
         && duration * 10 < default
     {
         let text = format!("{number} has no unit and is read as milliseconds");
@@ -113,7 +109,7 @@ fn warn_of_missing_unit(key: &'static SettingKey, raw: RawText<'_>, diagnostics:
 /// Parses a scalar or one list element.
 fn value(key: &'static SettingKey, raw: RawText<'_>) -> Result<SettingValue, Diagnostic> {
     let error = |text: &str, remedy: &str| Diagnostic::new(key, raw.source, text, remedy);
-    let (kind, parser, text) = (key.spec.kind, key.spec.parser, raw.text.trim());
+    let (kind, text) = (key.spec.kind, raw.text.trim());
     if text.contains(char::REPLACEMENT_CHARACTER) {
         return Err(error(
             "the value is not valid UTF-8",
@@ -121,7 +117,7 @@ fn value(key: &'static SettingKey, raw: RawText<'_>) -> Result<SettingValue, Dia
         ));
     }
     if key.spec.is_secret() {
-        return Ok(parser.parse(raw.text).expect("any string can be a secret"));
+        return Ok(SettingValue::Secret(raw.text.into()));
     }
     if text.len() > VALUE_LEN_MAX && kind != ValueKind::Text {
         let problem = format!("the value is longer than {} KiB", VALUE_LEN_MAX >> 10);
@@ -141,9 +137,9 @@ fn value(key: &'static SettingKey, raw: RawText<'_>) -> Result<SettingValue, Dia
     if let Some(cause) = template_mistake(key, raw) {
         return Err(invalid(cause));
     }
-    let value = parser.parse(text).map_err(|it| invalid(&it.to_string()))?;
+    let value = kind.parse(text).map_err(|it| invalid(&it.to_string()))?;
     if raw.is_from_string
-        && let Some(separator) = list::other_separator(kind, parser, text)
+        && let Some(separator) = list::other_separator(kind, text)
     {
         let shown = for_error_message(key, text);
         let problem = format!("{shown:?} could be one element, or a list split at {separator:?}");

@@ -2,7 +2,7 @@
 
 use crate::origin::SettingSource;
 use crate::schema::SettingKey;
-use crate::value::parsed::SettingValue;
+use crate::value::kind::SettingValue;
 
 /// A key together with its parsed value and where that value came from.
 #[derive(Clone, Debug)]
@@ -17,7 +17,7 @@ pub struct Setting {
 
 impl Setting {
     pub(super) fn default_of(key: &'static SettingKey) -> Self {
-        let parse = |text| key.spec.parser.parse(text).expect("defaults are valid");
+        let parse = |text| key.spec.kind.parse(text).expect("defaults are valid");
         let value = (!key.default.is_empty()).then(|| (parse(key.default), SettingSource::Default));
         Self {
             key,
@@ -55,7 +55,7 @@ impl Setting {
 
     /// Returns whether `text` is a way to write the value, or one of the list's elements.
     pub(crate) fn has_value(&self, text: &str) -> bool {
-        let parsed = self.key.spec.parser.parse(text);
+        let parsed = self.key.spec.kind.parse(text);
         parsed.is_ok_and(|parsed| self.values().any(|value| *value == parsed))
     }
 

@@ -170,9 +170,7 @@ impl RawValue {
         let [ours, theirs] = [self, other].map(|raw| {
             let mut texts: Vec<_> = raw.texts().map(|it| it.text.trim()).collect();
             texts.sort_unstable();
-            texts
-                .into_iter()
-                .map(|text| raw.key.spec.parser.parse(text))
+            texts.into_iter().map(|text| raw.key.spec.kind.parse(text))
         });
         ours.eq(theirs)
     }

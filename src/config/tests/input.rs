@@ -507,7 +507,7 @@ proptest! {
         text in r"[+-]?P?T?([0-9]{1,25}[.,]?(e\+)?[0-9]{0,12}[DHMSWYTIBKé]{0,2}){0,3}|file:(/|%|[0-9a-fé]|localhost){0,8}",
     ) {
         for key in schema::keys_of(Role::Broker) {
-            let _ = key.spec.parser.parse(&text);
+            let _ = key.spec.kind.parse(&text);
         }
     }
 

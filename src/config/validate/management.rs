@@ -4,7 +4,7 @@ use super::ConfigValidator;
 use crate::admin::AdminConfig;
 use crate::assemble;
 use crate::schema::{SettingSpec, table};
-use crate::value::parse::is_wildcard;
+use crate::value::kind::is_wildcard;
 use phalanx_node::NodeConfig;
 use phalanx_trust::ClientAuth;
 

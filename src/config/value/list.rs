@@ -4,7 +4,6 @@
 //! separator would work too. Explicit elements are taken literally.
 
 use super::kind::ValueKind;
-use super::types::ValueParser;
 use phalanx_trust::IdentityRuleKind::{CommonName, Uri};
 use phalanx_trust::is_inline_pem_or_der;
 
@@ -36,11 +35,7 @@ pub(crate) fn split(kind: ValueKind, form: ListForm, text: &str) -> impl Iterato
 }
 
 /// Returns a separator at which `element`, taken from a string, also splits into a valid list.
-pub(crate) fn other_separator(
-    kind: ValueKind,
-    parser: &dyn ValueParser,
-    element: &str,
-) -> Option<char> {
+pub(crate) fn other_separator(kind: ValueKind, element: &str) -> Option<char> {
     let separators: &[char] = match kind {
         ValueKind::IdentityRule(CommonName) => &[';', ','],
         _ => &[';', ',', ' ', '\t'],
@@ -49,7 +44,7 @@ pub(crate) fn other_separator(
         let separators = [separator];
         let parts: Vec<_> = non_blank(element, &separators).collect();
         parts.len() > 1
-            && parts.iter().all(|part| parser.parse(part).is_ok())
+            && parts.iter().all(|part| kind.parse(part).is_ok())
             && !belong_together(kind, separator, &parts)
     })
 }

@@ -6,8 +6,7 @@ pub(crate) mod kind;
 pub(crate) mod list;
 pub(crate) mod mask;
 pub(crate) mod parse;
-pub(crate) mod parsed;
-pub(crate) mod types;
+pub(crate) mod typed;
 
 /// The placeholder printed in place of a secret.
 pub const MASK: &str = "******";

@@ -3,7 +3,6 @@
 //! Size units are binary, so `4MB` is 4 × 1,048,576 bytes.
 
 use std::borrow::Cow;
-use std::net::IpAddr;
 use std::time::Duration;
 
 use percent_encoding::percent_decode_str;
@@ -70,13 +69,6 @@ pub(crate) fn path(text: &str) -> Option<Cow<'_, str>> {
         path = path.trim_start_matches('/');
     }
     percent_decode_str(path).decode_utf8().ok()
-}
-
-/// Returns whether `host` is `0.0.0.0` or `::`.
-pub(crate) fn is_wildcard(host: &str) -> bool {
-    let bare = host.trim_start_matches('[').trim_end_matches(']');
-    bare.parse::<IpAddr>()
-        .is_ok_and(|address| address.is_unspecified())
 }
 
 /// Formats a duration using the largest unit that divides it evenly. Unlike `1m 30s`, the result is
