@@ -31,38 +31,10 @@ use super::tasks::TaskResult;
 use crate::error::StopReason;
 use crate::state::barrier::{SilentMembers, poll_members};
 use crate::state::shared::NodeState;
-use phalanx_common::Timestamp;
 use phalanx_gossip::member::MemberId;
 use phalanx_protocol::{Membership, PropagationBarrier};
 
-/// How long members get to acknowledge the announcement, on top of the leave's timeout.
-const ANNOUNCE_TIMEOUT_MIN: Duration = Duration::from_millis(500);
 const DEATH_POLL_INTERVAL: Duration = Duration::from_millis(100);
-
-/// Tracks a leave in progress, and whether it timed out.
-#[derive(Default)]
-pub(super) struct LeaveProgress {
-    pub(super) has_begun: bool,
-    /// `Some` while a leave is waiting to be announced.
-    deadline: Option<Timestamp>,
-    /// The newest version of this node's metadata that the leave doesn't have to wait for.
-    propagated_version: Arc<AtomicU64>,
-    has_timed_out: bool,
-}
-
-impl LeaveProgress {
-    fn limit_deadline(&mut self, deadline: Timestamp) {
-        self.deadline = Some(
-            self.deadline
-                .map_or(deadline, |earlier| earlier.min(deadline)),
-        );
-    }
-
-    /// Returns the deadline for acknowledgements, or `None` if the leave was already announced.
-    fn take_announcement(&mut self, now: Timestamp) -> Option<Timestamp> {
-        Some(self.deadline.take()?.max(now) + ANNOUNCE_TIMEOUT_MIN)
-    }
-}
 
 impl Driver {
     /// Starts leaving the cluster. Calling this again can only bring the deadline forward.
@@ -179,31 +151,4 @@ fn live_unconfirmed_recipients(shared: &NodeState) -> Vec<MemberId> {
     let core = shared.core();
     let live = core.barrier_members().map(|(id, _)| id);
     live.filter(|id| recipients.contains(id)).collect()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn leave_is_announced_once_with_earliest_deadline() {
-        let mut leave = LeaveProgress::default();
-        for secs in [20, 10, 30] {
-            leave.limit_deadline(Timestamp::from_secs(secs));
-        }
-        let deadline = Timestamp::from_secs(10) + ANNOUNCE_TIMEOUT_MIN;
-        assert_eq!(leave.take_announcement(Timestamp::ZERO), Some(deadline));
-        assert_eq!(leave.take_announcement(Timestamp::ZERO), None);
-    }
-
-    #[test]
-    fn late_leave_still_waits_for_acks() {
-        let mut leave = LeaveProgress::default();
-        leave.limit_deadline(Timestamp::from_secs(1));
-        let now = Timestamp::from_secs(60);
-        assert_eq!(
-            leave.take_announcement(now),
-            Some(now + ANNOUNCE_TIMEOUT_MIN)
-        );
-    }
 }

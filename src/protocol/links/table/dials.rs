@@ -27,6 +27,14 @@ const ANSWERED_HEDGE_DELAY: Duration = Duration::from_secs(4);
 /// The dials in progress for one kind of connection, with at most one per member.
 pub(crate) type Dials<Work> = BTreeMap<MemberId, Dial<Work>>;
 
+/// The driver's request for a message connection.
+#[derive(Debug)]
+pub(super) struct MessageWait {
+    pub(super) since: Timestamp,
+    /// When to next consider hedging the dial.
+    pub(super) hedge_at: Option<Timestamp>,
+}
+
 /// One or more attempts to connect to a member.
 #[derive(Debug)]
 pub(crate) struct Dial<Work> {
