@@ -72,6 +72,8 @@ pub(crate) struct Fetcher<T> {
     /// A joiner may have a fetch for every member, and checks them after every input. Grouping them
     /// lets it skip a busy peer without visiting that peer's fetches.
     by_stage: BTreeMap<Stage, BTreeSet<MemberId>>,
+    /// The fetches in [`Stage::Waiting`], which are kept out of `by_stage` as there may be many.
+    waiting: BTreeSet<(Timestamp, MemberId)>,
 }
 
 #[derive(Debug)]
@@ -85,8 +87,7 @@ struct Fetch<T> {
     poll_at: Timestamp,
 }
 
-/// What a fetch is waiting for. The three stages that are ready to send must come first, in the
-/// order in which they are served, followed by `Waiting`.
+/// What a fetch is waiting for.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Stage {
     /// Ask this member if it's connected.
@@ -105,6 +106,7 @@ impl<T> Default for Fetcher<T> {
         Self {
             by_owner: BTreeMap::new(),
             by_stage: BTreeMap::new(),
+            waiting: BTreeSet::new(),
         }
     }
 }
@@ -192,23 +194,25 @@ impl<T: Wanted> Fetcher<T> {
     }
 
     pub(crate) fn next_timeout(&self) -> Option<Timestamp> {
-        let mut waiting = self.by_stage.range(Stage::Waiting(Timestamp::ZERO)..);
-        match waiting.next()? {
-            (Stage::Waiting(at), _) => Some(*at),
-            _ => None,
-        }
+        self.waiting.first().map(|(at, _)| *at)
     }
 
     fn set_stage(&mut self, owner: &MemberId, stage: Stage) {
         let fetch = self.by_owner.get_mut(owner).expect("the fetch is running");
         let previous = std::mem::replace(&mut fetch.stage, stage.clone());
         self.unindex(owner, &previous);
-        let owners = self.by_stage.entry(stage).or_default();
-        owners.insert(owner.clone());
+        if let Stage::Waiting(at) = stage {
+            self.waiting.insert((at, owner.clone()));
+        } else {
+            let owners = self.by_stage.entry(stage).or_default();
+            owners.insert(owner.clone());
+        }
     }
 
     fn unindex(&mut self, owner: &MemberId, stage: &Stage) {
-        if let Some(owners) = self.by_stage.get_mut(stage) {
+        if let Stage::Waiting(at) = stage {
+            self.waiting.remove(&(*at, owner.clone()));
+        } else if let Some(owners) = self.by_stage.get_mut(stage) {
             owners.remove(owner);
             if owners.is_empty() {
                 self.by_stage.remove(stage);
@@ -269,21 +273,21 @@ impl<T: Wanted> Fetcher<T> {
     /// Decides whom to ask next for each fetch whose delay has passed.
     pub(crate) fn wake(&mut self, context: &mut MembershipContext) {
         let mut random = None;
-        while let Some(at) = self.next_timeout().filter(|at| *at <= context.now) {
-            for owner in self.owners_to_vec(&Stage::Waiting(at)) {
-                let Fetch { sender, misses, .. } = &self.by_owner[&owner];
-                let is_even = misses.is_multiple_of(2);
-                let stage = match *misses {
-                    ..POLLS_MAX => sender.clone().filter(|_| is_even).map(Stage::Sender),
-                    _ if is_even && context.is_live(&owner) => Some(Stage::Dial(owner.clone())),
-                    _ if is_even && sender.is_some() => sender.clone().map(Stage::Dial),
-                    _ => {
-                        let random = random.get_or_insert_with(|| context.random_live(1).pop());
-                        random.clone().map(Stage::Dial)
-                    }
-                };
-                self.set_stage(&owner, stage.unwrap_or(Stage::AnyConnected));
-            }
+        while let Some((at, owner)) = self.waiting.first().cloned()
+            && at <= context.now
+        {
+            let Fetch { sender, misses, .. } = &self.by_owner[&owner];
+            let is_even = misses.is_multiple_of(2);
+            let stage = match *misses {
+                ..POLLS_MAX => sender.clone().filter(|_| is_even).map(Stage::Sender),
+                _ if is_even && context.is_live(&owner) => Some(Stage::Dial(owner.clone())),
+                _ if is_even && sender.is_some() => sender.clone().map(Stage::Dial),
+                _ => {
+                    let random = random.get_or_insert_with(|| context.random_live(1).pop());
+                    random.clone().map(Stage::Dial)
+                }
+            };
+            self.set_stage(&owner, stage.unwrap_or(Stage::AnyConnected));
         }
     }
 }
@@ -293,20 +297,32 @@ impl<T: Wanted> Fetcher<T> {
     /// Sends the requests that are due, keeping at most one in flight per member.
     pub(crate) fn send_requests(&mut self, context: &mut MembershipContext, joins: &JoinLinks<'_>) {
         self.wake(context);
-        // Each step may hand fetches to a later stage, so look up the next stage afresh.
-        let mut next = self.by_stage.keys().next().cloned();
-        while let Some(stage) = next {
-            match &stage {
-                Stage::Sender(peer) | Stage::Dial(peer) if joins.contains_key(peer) => {
-                    self.ask_contact(context, &stage, peer, joins[peer]);
-                }
-                Stage::Sender(peer) => self.ask_sender(context, &stage, peer),
-                Stage::Dial(peer) => self.dial(context, &stage, peer),
-                Stage::AnyConnected => self.poll(context, joins),
-                _ => break,
+        // Each pass may hand fetches on to a later one.
+        for stage in self.stages(|it| matches!(it, Stage::Sender(_))) {
+            self.serve(context, &stage, joins);
+        }
+        for stage in self.stages(|it| matches!(it, Stage::Dial(_))) {
+            self.serve(context, &stage, joins);
+        }
+        if self.by_stage.contains_key(&Stage::AnyConnected) {
+            self.serve(context, &Stage::AnyConnected, joins);
+        }
+    }
+
+    fn stages(&self, is_wanted: fn(&Stage) -> bool) -> Vec<Stage> {
+        let stages = self.by_stage.keys().filter(|it| is_wanted(it));
+        stages.cloned().collect()
+    }
+
+    fn serve(&mut self, context: &mut MembershipContext, stage: &Stage, joins: &JoinLinks<'_>) {
+        match stage {
+            Stage::Sender(peer) | Stage::Dial(peer) if joins.contains_key(peer) => {
+                self.ask_contact(context, stage, peer, joins[peer]);
             }
-            let mut later = self.by_stage.range(&stage..).map(|(it, _)| it);
-            next = later.find(|it| **it != stage).cloned();
+            Stage::Sender(peer) => self.ask_sender(context, stage, peer),
+            Stage::Dial(peer) => self.dial(context, stage, peer),
+            Stage::AnyConnected => self.poll(context, joins),
+            Stage::Waiting(_) | Stage::Requested(_) | Stage::Delivered => {}
         }
     }
 
