@@ -56,7 +56,7 @@ pub(super) struct Schedule {
     /// The exponent of the shorter backoff that applies while the contact point is busy.
     pub(super) busy_streak: u8,
     pub(super) outcome: Option<ContactOutcome>,
-    /// Whether `outcome` belongs to the current round.
+    /// Whether the current round has tried or skipped the address.
     pub(super) is_tried: bool,
 }
 
