@@ -66,10 +66,19 @@ impl Peers {
         self.0.entry(member).or_default()
     }
 
-    /// Discards the statistics about a member's previous process.
-    pub(crate) fn reset_stats(&mut self, member: MemberIndex) {
+    /// Discards what only applied to a member's previous process.
+    pub(crate) fn handle_restart(&mut self, member: MemberIndex) {
         if let Some(peer) = self.get_mut(member) {
-            (peer.probes, peer.lost, peer.round_trip) = (0, 0, None);
+            *peer = Peer {
+                probes: 0,
+                lost: 0,
+                round_trip: None,
+                // These describe the path to the member, which a restart doesn't repair.
+                relayed_streak: peer.relayed_streak,
+                relay: std::mem::take(&mut peer.relay),
+                // This names the generation that it applies to.
+                exit: peer.exit.take(),
+            };
         }
     }
 
