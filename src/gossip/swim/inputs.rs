@@ -171,7 +171,7 @@ impl Swim {
                 && is_long
                 && self.view.is_current_version(index, version)
             {
-                self.dissemination.queue.count_received(index);
+                self.dissemination.queue.discount(index, 1);
             }
         }
     }

@@ -31,8 +31,7 @@ impl NewIdentities {
         {
             return;
         }
-        for to in context.sample_connected(FANOUT) {
-            context.swim.send_records(&to, &ids);
-        }
+        let recipients = context.sample_connected(FANOUT);
+        context.swim.forward_records(&ids, &recipients);
     }
 }

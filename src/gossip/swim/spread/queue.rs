@@ -6,7 +6,7 @@
 //! has been sent [`transmissions_max`] times.
 //!
 //! When the queue is long, receiving an update that is already queued also counts as a transmission
-//! (see [`UpdateQueue::count_received`]). Widely known updates are then retired early, leaving more
+//! (see [`UpdateQueue::discount`]). Widely known updates are then retired early, leaving more
 //! room for the rest. Demers et al. (PODC 1987, §1.4) call this "counters with feedback".
 
 use std::collections::{BTreeMap, VecDeque};
@@ -66,8 +66,8 @@ struct QueuedUpdate {
 struct PendingUpdateInfo {
     /// The update's sequence number, or 0 if none is queued.
     seq: u64,
-    /// How many times the update has been received since it was queued.
-    times_received: u32,
+    /// How many of its transmissions the update can do without.
+    saved: u32,
 }
 
 impl UpdateQueue {
@@ -82,18 +82,17 @@ impl UpdateQueue {
         }
         self.newest[slot] = PendingUpdateInfo {
             seq,
-            times_received: 0,
+            saved: 0,
         };
         self.len += 1;
         let update = QueuedUpdate { seq, about, bytes };
         self.insert(0, update);
     }
 
-    /// Records that a peer sent us the update we have queued about a member. That peer evidently
-    /// knows it already, which saves us one transmission.
-    pub(crate) fn count_received(&mut self, about: MemberIndex) {
+    /// Retires the update about a member `transmissions` sooner, since it has spread by other means.
+    pub(crate) fn discount(&mut self, about: MemberIndex, transmissions: u32) {
         if let Some(newest) = self.newest.get_mut(slot_of(about)) {
-            newest.times_received = newest.times_received.saturating_add(1);
+            newest.saved = newest.saved.saturating_add(transmissions);
         }
     }
 
@@ -148,7 +147,7 @@ impl UpdateQueue {
                 } else if !budget.try_append(bodies, start, &update.bytes) {
                     too_long.push(update);
                     skipped += 1;
-                } else if transmissions + 1 + (newest.times_received as usize) < transmissions_max {
+                } else if transmissions + 1 + (newest.saved as usize) < transmissions_max {
                     if sent.is_empty() {
                         sent.reserve(LIST_LEN.min(list.len() + 1));
                     }
@@ -430,11 +429,11 @@ mod tests {
     fn received_duplicates_count_as_transmissions() {
         let mut queue = UpdateQueue::default();
         push(&mut queue, 1, b"old");
-        queue.count_received(MemberIndex(1));
+        queue.discount(MemberIndex(1), 1);
         push(&mut queue, 1, b"a");
         for _ in 0..4 {
-            queue.count_received(MemberIndex(1));
-            queue.count_received(MemberIndex(2));
+            queue.discount(MemberIndex(1), 1);
+            queue.discount(MemberIndex(2), 1);
         }
         let sent = (0..9).take_while(|_| !take(&mut queue, budget(1, 9)).is_empty());
         assert_eq!(

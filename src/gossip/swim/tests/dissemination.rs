@@ -61,7 +61,20 @@ fn gossip_backlog_triggers_early_state_sync() {
 #[test]
 fn gossip_stops_at_retransmit_limit() {
     let mut swim = swim_with_members(SwimConfig::lan(), &records(3));
-    let actions = run_until(&mut swim, START + Duration::from_secs(9));
+    // With n = 4, an update is sent 3 · ⌈ln 5⌉ = 6 times.
+    assert_eq!(times_sent(&mut swim), [6, 6, 6]);
+}
+
+#[test]
+fn forwarded_record_is_gossiped_half_as_often() {
+    let mut swim = swim_with_members(SwimConfig::lan(), &records(3));
+    swim.forward_records(&[id("m1")], &[id("m0")]);
+    assert_eq!(times_sent(&mut swim), [6, 1 + 3, 6]);
+}
+
+/// Runs until the queue is empty, and returns how often each member's record was sent.
+fn times_sent(swim: &mut Swim) -> Vec<u32> {
+    let actions = run_until(swim, START + Duration::from_secs(9));
     assert_eq!(swim.queue().len(), 0);
     let mut sent = BTreeMap::new();
     for (_, body) in sends(&actions) {
@@ -71,8 +84,7 @@ fn gossip_stops_at_retransmit_limit() {
             }
         }
     }
-    // With n = 4, an update is sent 3 · ⌈ln 5⌉ = 6 times.
-    assert_eq!(sent.into_values().collect::<Vec<_>>(), [6, 6, 6]);
+    sent.into_values().collect()
 }
 
 /// In a long queue, receiving an update counts as sending it, but that mustn't suppress
