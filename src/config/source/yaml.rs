@@ -6,6 +6,7 @@
 
 use std::collections::BTreeMap;
 
+use base64ct::{Base64, Encoding};
 use granit_parser::{Event, Parser, ScalarStyle, ScanError, Span, StrInput, Tag};
 
 use super::lookalike::{self, SPECIAL_SPACE, is_special_space};
@@ -60,16 +61,22 @@ const DEPTH_MAX: usize = 64;
 /// Parses a file's only document, ignoring the empty ones that templates leave around it. Empty
 /// input is parsed as null.
 pub fn parse(text: &str) -> Result<YamlNode, YamlSyntaxError> {
-    parse_with_limit(text, SIZE_MAX)
+    build(text, SIZE_MAX, true)
 }
 
-/// Like [`parse`], but allows a tree of up to `size_max` bytes, counting each use of an alias.
-pub fn parse_with_limit(text: &str, size_max: usize) -> Result<YamlNode, YamlSyntaxError> {
+/// Like [`parse`], for a scenario. Its tree may take up to `size_max` bytes, counting each use of an
+/// alias, and only the values below a `config` key are read as settings.
+pub fn parse_scenario(text: &str, size_max: usize) -> Result<YamlNode, YamlSyntaxError> {
+    build(text, size_max, false)
+}
+
+fn build(text: &str, size_max: usize, is_in_settings: bool) -> Result<YamlNode, YamlSyntaxError> {
     let builder = YamlTreeBuilder {
         events: Parser::new_from_str(text),
         anchors: BTreeMap::new(),
         size: 0,
         size_max,
+        is_in_settings,
     };
     builder
         .root()
@@ -84,6 +91,7 @@ struct YamlTreeBuilder<'t> {
     anchors: BTreeMap<usize, YamlNode>,
     size: usize,
     size_max: usize,
+    is_in_settings: bool,
 }
 
 impl<'t> YamlTreeBuilder<'t> {
@@ -125,7 +133,7 @@ impl<'t> YamlTreeBuilder<'t> {
                 ..
             } => {
                 self.charge(value.len(), span)?;
-                (anchor_id, scalar(&value, style, tag.as_deref(), span)?)
+                (anchor_id, self.scalar(&value, style, tag.as_deref(), span)?)
             }
             Event::SequenceStart { anchor_id, .. } => (anchor_id, self.sequence(depth)?),
             Event::MappingStart { anchor_id, .. } => (anchor_id, self.mapping(depth)?),
@@ -135,6 +143,30 @@ impl<'t> YamlTreeBuilder<'t> {
         self.charge(NODE_SIZE, span)?;
         let at = position(span);
         self.remember(anchor, YamlNode { at, content }, span)
+    }
+
+    fn scalar(
+        &self,
+        text: &str,
+        style: ScalarStyle,
+        tag: Option<&Tag>,
+        span: &Span,
+    ) -> Result<YamlContent, YamlSyntaxError> {
+        // After a special space, a comment silently becomes part of an unquoted value. That could
+        // change a token or a name, whereas a scenario's other text is prose.
+        let has_comment = |(at, _)| text[..at].ends_with(is_special_space);
+        if self.is_in_settings && style.is_plain() && text.match_indices('#').any(has_comment) {
+            Err(syntax(span, SPECIAL_SPACE))
+        } else if !self.is_in_settings && tag.is_some_and(is_binary) {
+            let invalid = || syntax(span, "!!binary requires UTF-8 text in base64");
+            decode_binary(text)
+                .map(YamlContent::Scalar)
+                .ok_or_else(invalid)
+        } else if is_null(text, style, tag) {
+            Ok(YamlContent::Null)
+        } else {
+            Ok(YamlContent::Scalar(text.to_owned()))
+        }
     }
 
     fn sequence(&mut self, depth: usize) -> Result<YamlContent, YamlSyntaxError> {
@@ -158,7 +190,10 @@ impl<'t> YamlTreeBuilder<'t> {
                 (event, span) => self.key(event, &span, depth)?,
             };
             let (event, span) = self.next()?;
+            let was_in_settings = self.is_in_settings;
+            self.is_in_settings |= name.text == "config";
             let value = self.node(event, &span, depth + 1)?;
+            self.is_in_settings = was_in_settings;
             if name.text == "<<" {
                 merge(&mut merged, value)?;
             } else if let Some(first) = lines.insert(name.text.clone(), name.at.line) {
@@ -335,21 +370,13 @@ fn merge(merged: &mut Vec<(YamlKey, YamlNode)>, value: YamlNode) -> Result<(), Y
     }
 }
 
-fn scalar(
-    text: &str,
-    style: ScalarStyle,
-    tag: Option<&Tag>,
-    span: &Span,
-) -> Result<YamlContent, YamlSyntaxError> {
-    // After a special space, a comment silently becomes part of an unquoted value.
-    let has_comment = |(at, _)| text[..at].ends_with(is_special_space);
-    if style.is_plain() && text.match_indices('#').any(has_comment) {
-        Err(syntax(span, SPECIAL_SPACE))
-    } else if is_null(text, style, tag) {
-        Ok(YamlContent::Null)
-    } else {
-        Ok(YamlContent::Scalar(text.to_owned()))
-    }
+fn is_binary(tag: &Tag) -> bool {
+    tag.suffix_in_namespace("tag:yaml.org,2002:").as_deref() == Some("binary")
+}
+
+fn decode_binary(text: &str) -> Option<String> {
+    let encoded: String = text.split_ascii_whitespace().collect();
+    String::from_utf8(Base64::decode_vec(&encoded).ok()?).ok()
 }
 
 fn is_null(text: &str, style: ScalarStyle, tag: Option<&Tag>) -> bool {

@@ -51,6 +51,8 @@ fn ordinary_spellings_equal_clean_ones() {
             timeline(3, "at: 1s, every: 1s, times: 1_000, crash: n1", 1),
             timeline(3, "at: 1s, every: 1s, times: 1000, crash: n1", 1),
         ),
+        (top("about: !!binary Y2Fm w6k="), top("about: café")),
+        (top("about: run\u{a0}#1"), top("about: 'run\u{a0}#1'")),
         (nodes("tls: on"), nodes("tls: true")),
         (nodes("tls: 'false'"), nodes("tls: false")),
         (group("tls: no"), group("tls: false")),
@@ -98,6 +100,21 @@ fn ambiguous_values_name_the_cause() {
         "second document",
     );
     assert_refused("nodes: {count: 1}\nexpect:\n", "expect is empty");
+}
+
+#[test]
+fn settings_are_checked_like_a_configuration_file() {
+    let after_valid = |setting: &str| {
+        format!(
+            "nodes:\n  count: 1\n  config:\n    zeebe.broker.cluster.clusterName: a\n    {setting}"
+        )
+    };
+    let misspelt = after_valid("zeebe.brokr.cluster.clusterSize: 1");
+    assert_refused(&misspelt, "zeebe.brokr");
+    let invalid = after_valid("zeebe.broker.cluster.clusterSize: many");
+    assert_refused(&invalid, "a.yaml:5");
+    let commented = after_valid("zeebe.broker.cluster.clusterId: a\u{a0}# b");
+    assert_refused(&commented, "no-break");
 }
 
 #[test]

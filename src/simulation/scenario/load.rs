@@ -208,7 +208,7 @@ impl LoadedScenario {
         let mut seen = BTreeSet::new();
         let restarts = scenario
             .restart_configs()
-            .filter(|config| seen.insert(config.value.to_string()));
+            .filter(|config| seen.insert(serde_json::json!(config).to_string()));
         let mut patterns = 0;
         for overrides in restarts.map(Some).chain([None]) {
             for member in &distinct {

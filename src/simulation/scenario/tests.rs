@@ -356,7 +356,7 @@ const ERRORS: &[(&str, &str, &str)] = &[
     (
         "{count: 4}",
         "{count: 4, config: {zeebe.broker.cluster.nodeIdd: 1}}",
-        "6:27: unknown key zeebe.broker.cluster.nodeIdd",
+        "6:28: unknown key zeebe.broker.cluster.nodeIdd",
     ),
     (
         "{count: 4}",

@@ -80,10 +80,7 @@ impl UpdateQueue {
         if self.newest.len() <= slot {
             self.newest.resize(slot + 1, PendingUpdateInfo::default());
         }
-        self.newest[slot] = PendingUpdateInfo {
-            seq,
-            saved: 0,
-        };
+        self.newest[slot] = PendingUpdateInfo { seq, saved: 0 };
         self.len += 1;
         let update = QueuedUpdate { seq, about, bytes };
         self.insert(0, update);

@@ -225,8 +225,19 @@ impl<'de> MapAccess<'de> for Entries<'_> {
         seed: S,
     ) -> Result<Option<S::Value>, TreeError> {
         self.current = self.rest.next();
-        let key = self.current.map(|(key, _)| StrDeserializer::new(&key.text));
-        key.map(|key| seed.deserialize(key)).transpose()
+        let Some((key, _)) = self.current else {
+            return Ok(None);
+        };
+        let content = YamlContent::Scalar(key.text.clone());
+        let node = &YamlNode {
+            at: key.at,
+            content,
+        };
+        seed.deserialize(Value {
+            name: "a key",
+            node,
+        })
+        .map(Some)
     }
 
     fn next_value_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<S::Value, TreeError> {

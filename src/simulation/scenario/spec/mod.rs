@@ -18,6 +18,7 @@ pub(super) mod selector;
 pub(super) mod settings;
 pub(super) mod timed;
 pub(super) mod timeline;
+mod tree;
 pub(super) mod units;
 pub(super) mod validate;
 mod write;

@@ -1,13 +1,12 @@
 //! A `config` key, which holds node settings in the same syntax as a configuration file.
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
-use serde_json::{Value as Json, json};
 
-use super::deserialize::Located;
 use super::error::ScenarioLineError;
+use super::tree::{TreeRef, read_tree};
+use phalanx_config::MembershipSetting;
 use phalanx_config::schema::{self, Group, SettingKey, SettingSpec, table};
 use phalanx_config::source::yaml::{YamlContent, YamlKey, YamlNode};
-use phalanx_config::{FilePosition, MembershipSetting};
 use phalanx_gossip::member::Role;
 
 /// No setting has a path this long, and copying it for each key below would take quadratic time.
@@ -15,61 +14,73 @@ const PATH_LEN_MAX: usize = 1_024;
 
 /// Settings in configuration file syntax. Settings that the simulator would ignore are rejected.
 #[derive(Clone, Debug)]
-#[cfg_attr(test, derive(schemars::JsonSchema), schemars(with = "Json"))]
-pub struct ConfigOverrides {
-    pub(crate) value: Json,
-    at: FilePosition,
-}
+#[cfg_attr(
+    test,
+    derive(schemars::JsonSchema),
+    schemars(with = "serde_json::Value")
+)]
+pub struct ConfigOverrides(YamlNode);
 
 impl<'de> Deserialize<'de> for ConfigOverrides {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let Located(line, column, value) = Located::deserialize(deserializer)?;
-        let [line, column] = [line, column].map(|number| number as usize);
-        let at = FilePosition { line, column };
-        Ok(Self { value, at })
+        read_tree(deserializer).map(Self)
     }
 }
 
 impl Serialize for ConfigOverrides {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        self.value.serialize(serializer)
+        TreeRef(&self.0).serialize(serializer)
     }
 }
 
 impl ConfigOverrides {
-    /// Creates settings that weren't read from the file, given a mapping from paths to values.
-    pub(super) const fn new(value: Json) -> Self {
-        let at = YamlNode::EMPTY.at;
-        Self { value, at }
+    /// Creates an empty set of settings that wasn't read from the file.
+    pub(super) const fn new() -> Self {
+        Self(YamlNode {
+            at: YamlNode::EMPTY.at,
+            content: YamlContent::Mapping(Vec::new()),
+        })
+    }
+
+    /// Adds a setting that isn't present yet.
+    pub(super) fn push(&mut self, key: &SettingKey, value: &str) {
+        let at = self.0.at;
+        if let YamlContent::Mapping(entries) = &mut self.0.content {
+            let (text, content) = (key.path.clone(), YamlContent::Scalar(value.to_owned()));
+            entries.push((YamlKey { at, text }, YamlNode { at, content }));
+        }
     }
 
     /// Adds a setting for `role`, unless there is an existing value to replace.
     pub(super) fn insert(&mut self, role: Role, setting: &MembershipSetting) {
-        let keys = known_keys(&self.value, "");
+        let keys = known_keys(&self.0, "");
         if keys.iter().any(|key| key.is(setting.spec)) {
             self.replace(setting);
-        } else if let Json::Object(entries) = &mut self.value {
-            entries.insert(setting.spec.key(role).path.clone(), json!(setting.value));
+        } else {
+            self.push(setting.spec.key(role), &setting.value);
         }
     }
 
     /// Replaces a setting wherever it appears, however its key is spelt or nested.
     pub(super) fn replace(&mut self, setting: &MembershipSetting) {
-        replace(&mut self.value, "", setting);
+        replace(&mut self.0, "", setting);
     }
 
     /// Rejects settings that would have no effect on simulated nodes with the given `roles`. A
     /// configuration file may be shared with other programs, but a scenario never is.
     pub(crate) fn find_error(&self, roles: &[Role]) -> Option<ScenarioLineError> {
         let line = self.line();
-        let mut names = self.value.as_object()?.keys();
+        let YamlContent::Mapping(entries) = &self.0.content else {
+            return None;
+        };
+        let mut names = entries.iter().map(|(name, _)| &name.text);
         if let Some(name) = names.find(|name| !name.starts_with("zeebe")) {
             let message = format!(
                 "unknown setting {name}; settings start with zeebe.broker or zeebe.gateway"
             );
             return Some((line, message));
         }
-        known_keys(&self.value, "").into_iter().find_map(|key| {
+        known_keys(&self.0, "").into_iter().find_map(|key| {
             let problem = match (advice_if_unsimulated(key), key.section) {
                 (Some(advice), _) => format!("is not simulated; {advice}"),
                 (None, Some(role)) if !roles.contains(&role) => {
@@ -81,40 +92,38 @@ impl ConfigOverrides {
         })
     }
 
-    /// Converts the settings into the tree that the config loader expects. Every setting is given
-    /// the position of the first.
-    pub(super) fn tree(&self) -> YamlNode {
-        node(&self.value, self.at)
+    pub(super) const fn tree(&self) -> &YamlNode {
+        &self.0
     }
 
     pub(crate) const fn line(&self) -> u64 {
-        self.at.line as u64
+        self.0.at.line as u64
     }
 }
 
-fn replace(value: &mut Json, path: &str, setting: &MembershipSetting) {
-    if let Json::Object(entries) = value
+fn replace(node: &mut YamlNode, path: &str, setting: &MembershipSetting) {
+    if let YamlContent::Mapping(entries) = &mut node.content
         && path.len() <= PATH_LEN_MAX
     {
-        for (name, value) in entries {
-            replace(value, &format!("{path}{name}."), setting);
+        for (name, child) in entries {
+            replace(child, &format!("{path}{}.", name.text), setting);
         }
-    } else if known_keys(value, path)
+    } else if known_keys(node, path)
         .iter()
         .any(|key| key.is(setting.spec))
     {
-        *value = json!(setting.value);
+        node.content = YamlContent::Scalar(setting.value.clone());
     }
 }
 
-/// Returns the settings in `value`, whose keys are relative to `path`. Unknown names are left for
+/// Returns the settings in `node`, whose keys are relative to `path`. Unknown names are left for
 /// the config loader to report.
-fn known_keys(value: &Json, path: &str) -> Vec<&'static SettingKey> {
-    match value {
+fn known_keys(node: &YamlNode, path: &str) -> Vec<&'static SettingKey> {
+    match &node.content {
         _ if path.len() > PATH_LEN_MAX => Vec::new(),
-        Json::Object(entries) => entries
+        YamlContent::Mapping(entries) => entries
             .iter()
-            .flat_map(|(name, value)| known_keys(value, &format!("{path}{name}.")))
+            .flat_map(|(name, child)| known_keys(child, &format!("{path}{}.", name.text)))
             .collect(),
         _ => Vec::from_iter(schema::find_key(path.trim_end_matches('.'))),
     }
@@ -168,28 +177,4 @@ fn advice_if_unsimulated(key: &SettingKey) -> Option<&'static str> {
         }
         Group::Management | Group::ManagementTls => "simulated nodes have no management port",
     })
-}
-
-fn node(value: &Json, at: FilePosition) -> YamlNode {
-    let content = match value {
-        Json::Object(entries) => {
-            let name = |name: &String| YamlKey {
-                at,
-                text: name.clone(),
-            };
-            let entries = entries.iter();
-            YamlContent::Mapping(
-                entries
-                    .map(|(key, value)| (name(key), node(value, at)))
-                    .collect(),
-            )
-        }
-        Json::Array(items) => {
-            YamlContent::Sequence(items.iter().map(|item| node(item, at)).collect())
-        }
-        Json::Null => YamlContent::Null,
-        Json::String(text) => YamlContent::Scalar(text.clone()),
-        other => YamlContent::Scalar(other.to_string()),
-    };
-    YamlNode { at, content }
 }

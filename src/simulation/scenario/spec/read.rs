@@ -63,7 +63,7 @@ fn parse<T: DeserializeOwned>(
     text: &str,
     file: &Path,
 ) -> Result<(Option<T>, YamlNode), ScenarioError> {
-    let root = yaml::parse_with_limit(text, TREE_SIZE_MAX)
+    let root = yaml::parse_scenario(text, TREE_SIZE_MAX)
         .map_err(|error| invalid(file, (error.at.line as u64, error.message)))?;
     let value = from_tree(name, &root).map_err(|TreeError { line, message }| {
         let line = line.unwrap_or(root.at.line) as u64;

@@ -3,16 +3,13 @@
 use std::iter;
 use std::path::Path;
 
-use serde_json::json;
-
 use super::fault::FaultSpec;
 use super::node_table::{NodeSpec, NodeTable};
 use super::overrides::ConfigOverrides;
 use super::scenario::Scenario;
 use super::selector::node_number;
 use crate::NodeId;
-use phalanx_config::schema::{SettingSpec, table};
-use phalanx_config::source::yaml::YamlNode;
+use phalanx_config::schema::table;
 use phalanx_config::{ConfigError, LoadedConfig, MembershipSetting};
 use phalanx_gossip::member::{MemberId, Role};
 
@@ -22,7 +19,7 @@ impl Scenario {
     /// The setting is written into the scenario itself, so that a shrunk copy will include it.
     pub(crate) fn override_setting(&mut self, setting: &MembershipSetting) {
         let insert = |config: &mut Option<ConfigOverrides>, role| {
-            let config = config.get_or_insert_with(|| ConfigOverrides::new(json!({})));
+            let config = config.get_or_insert_with(ConfigOverrides::new);
             config.insert(role, setting);
         };
         if self.nodes.groups.is_empty() {
@@ -85,20 +82,14 @@ impl NodeSpec {
         overrides: Option<&ConfigOverrides>,
         file: &Path,
     ) -> Result<LoadedConfig, ConfigError> {
-        let path = |row: &SettingSpec| row.key(self.role).path.clone();
-        let mut base = json!({
-            path(&table::CERTIFICATE_CHAIN_PATH): "node.pem",
-            path(&table::PRIVATE_KEY_PATH): "node.key",
-        });
+        let mut base = ConfigOverrides::new();
+        base.push(table::CERTIFICATE_CHAIN_PATH.key(self.role), "node.pem");
+        base.push(table::PRIVATE_KEY_PATH.key(self.role), "node.key");
         if self.tls {
-            base[path(&table::TLS_ENABLED)] = true.into();
+            base.push(table::TLS_ENABLED.key(self.role), "true");
         }
-        let base = ConfigOverrides::new(base).tree();
-        let layers = self.config.iter().chain(overrides);
-        let trees: Vec<YamlNode> = iter::once(base)
-            .chain(layers.map(ConfigOverrides::tree))
-            .collect();
-        let mappings: Vec<&YamlNode> = trees.iter().collect();
+        let layers = iter::once(&base).chain(&self.config).chain(overrides);
+        let mappings: Vec<_> = layers.map(ConfigOverrides::tree).collect();
         let mut loaded = phalanx_config::load_mappings(self.role, file, &mappings, iter::empty())?;
         // `clusterSize` numbers voters from 0, but scenarios number brokers from 1.
         if !has_listed_voters(&loaded) {
