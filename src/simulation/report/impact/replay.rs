@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::tracker::{Pair, Tracker};
-use crate::model::nodes::{NodeId, components};
+use crate::model::nodes::{NodeId, NodeSet, components};
 use crate::scenario::PlannedFault;
 use crate::transcript::{ChangeCause, ObservedChange, ProcessState, Transcript, TranscriptEntry};
 use phalanx_gossip::member::{Generation, MemberState, MemberVersion};
@@ -29,12 +29,18 @@ pub(super) enum Edge {
 struct Sides(Vec<usize>);
 
 impl Sides {
-    fn new(count: usize, is_cut: impl Fn(NodeId, NodeId) -> bool) -> Self {
-        let mut sides = vec![0; count];
-        let groups = components(node_ids(count).collect(), is_cut);
-        for (side, group) in groups.iter().enumerate() {
-            for node in group {
-                sides[node.index()] = side;
+    fn new(count: usize, faults: &[&PlannedFault]) -> Self {
+        // A stopped node is a side of its own. Setting those aside keeps the search short in a
+        // run with a thousand departures, each of which is a fault that never ends.
+        let mut sides: Vec<_> = (0..count).collect();
+        let stopped = faults.iter().filter_map(|fault| fault.stopped());
+        let stopped: NodeSet = stopped.flat_map(NodeSet::iter).collect();
+        let running = node_ids(count).filter(|node| !stopped.contains(*node));
+        let others: Vec<_> = faults.iter().filter(|it| it.stopped().is_none()).collect();
+        let is_cut = |one, other| others.iter().any(|fault| fault.separates(one, other));
+        for group in components(running.collect(), is_cut) {
+            for node in &group {
+                sides[node.index()] = group[0].index();
             }
         }
         Self(sides)
@@ -138,7 +144,7 @@ impl<'a> Replay<'a> {
         });
         self.trackers[index].start(unaware);
         self.open.insert(index);
-        let sides = Sides::new(self.nodes.len(), |one, other| fault.separates(one, other));
+        let sides = Sides::new(self.nodes.len(), &[fault]);
         self.active.insert(index, sides);
         self.update_sides();
         for other in self.open.clone() {
@@ -162,8 +168,7 @@ impl<'a> Replay<'a> {
 
     fn update_sides(&mut self) {
         let faults: Vec<_> = self.active.keys().map(|index| self.fault(*index)).collect();
-        let is_cut = |one, other| faults.iter().any(|fault| fault.separates(one, other));
-        self.sides = Sides::new(self.nodes.len(), is_cut);
+        self.sides = Sides::new(self.nodes.len(), &faults);
     }
 
     /// Checks whether other faults have also disrupted the pairs that an ended fault is waiting for.

@@ -8,8 +8,13 @@ use phalanx_gossip::member::MemberState;
 
 /// Runs five nodes with the given timeline entries. `rest` adds further top-level keys.
 fn simulate(timeline: &str, rest: &str) -> (Vec<FaultImpact>, SimRunner) {
-    let text = format!("nodes: {{count: 5}}\ntimeline: [{timeline}]\n{rest}");
-    let loaded = LoadedScenario::parse(&text, Path::new("impact.yaml")).unwrap();
+    simulate_text(&format!(
+        "nodes: {{count: 5}}\ntimeline: [{timeline}]\n{rest}"
+    ))
+}
+
+fn simulate_text(text: &str) -> (Vec<FaultImpact>, SimRunner) {
+    let loaded = LoadedScenario::parse(text, Path::new("impact.yaml")).unwrap();
     let case = loaded.case(1);
     let mut runner = SimRunner::new(&case);
     run(&case, &mut runner);
@@ -257,4 +262,19 @@ fn failed_run_omits_what_it_never_reached() {
 fn durations_are_rounded_for_display() {
     let texts = [0, 304, 1_000, 11_349, 11_950].map(format_millis);
     assert_eq!(texts, ["<1 ms", "304 ms", "1 s", "11.3 s", "12 s"]);
+}
+
+/// This would take many minutes if every departure compared all the earlier ones with each other.
+#[test]
+fn hundreds_of_departures_are_measured_quickly() {
+    const JOBS: usize = 500;
+    let leaves = (0..JOBS).map(|job| format!("{{at: {}500ms, leave: n{}}}", job + 1, job + 2));
+    let text = format!(
+        "nodes: {{groups: [{{name: worker, count: 1}}, \
+         {{name: jobs, count: {JOBS}, contacts: n1, start: {{at: 1s, every: 1s}}}}]}}\n\
+         duration: {}s\ntimeline: [{}]",
+        JOBS + 5,
+        leaves.collect::<Vec<_>>().join(", ")
+    );
+    assert_eq!(simulate_text(&text).0.len(), JOBS);
 }

@@ -125,7 +125,15 @@ impl PlannedFault {
 
     /// Returns whether the fault stops or pauses this node's process.
     pub(crate) fn stops(&self, node: NodeId) -> bool {
-        matches!(&self.scope, Scope::Stopped(nodes) if nodes.contains(node))
+        self.stopped().is_some_and(|nodes| nodes.contains(node))
+    }
+
+    /// Returns the processes that exit or are paused, if the fault is of that kind.
+    pub(crate) const fn stopped(&self) -> Option<&NodeSet> {
+        match &self.scope {
+            Scope::Stopped(nodes) => Some(nodes),
+            Scope::Links(_) | Scope::Disturbed(_) => None,
+        }
     }
 
     /// Returns whether the fault prevents any direct round trip between two nodes.
