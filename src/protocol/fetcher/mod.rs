@@ -316,7 +316,9 @@ impl<T: Wanted> Fetcher<T> {
 
     fn serve(&mut self, context: &mut MembershipContext, stage: &Stage, joins: &JoinLinks<'_>) {
         match stage {
-            Stage::Sender(peer) | Stage::Dial(peer) if joins.contains_key(peer) => {
+            Stage::Sender(peer) | Stage::Dial(peer)
+                if joins.contains_key(peer) && !context.requests.is_delayed(T::OWNER, peer) =>
+            {
                 self.ask_contact(context, stage, peer, joins[peer]);
             }
             Stage::Sender(peer) => self.ask_sender(context, stage, peer),
@@ -371,7 +373,8 @@ impl<T: Wanted> Fetcher<T> {
     }
 
     /// Asks a random connected member. If there is none, only one member is dialed at a time, so the
-    /// fetches that pile up during a slow handshake share its connection.
+    /// fetches that pile up during a slow handshake share its connection. A joiner dials nobody,
+    /// since members would refuse it.
     fn poll(&mut self, context: &mut MembershipContext, joins: &JoinLinks<'_>) {
         let stage = &Stage::AnyConnected;
         let members = context.links.members().map(|(_, peer)| peer);
@@ -389,16 +392,14 @@ impl<T: Wanted> Fetcher<T> {
                 Some(link) => self.ask_contact(context, stage, &peer, *link),
                 None => self.ask(context, stage, &peer),
             }
-        } else if peers.is_empty() && !requests.is_dialing(T::OWNER) {
+        } else if peers.is_empty() && joins.is_empty() && !requests.is_dialing(T::OWNER) {
             let owners = self.owners_to_vec(stage);
             let sender = owners.iter().find_map(|owner| self.sender(owner)).cloned();
             let Some(peer) = sender.or_else(|| context.random_live(1).pop()) else {
                 self.retry(context, stage, None);
                 return;
             };
-            if !joins.contains_key(&peer) {
-                self.dial(context, stage, &peer);
-            }
+            self.dial(context, stage, &peer);
         }
     }
 

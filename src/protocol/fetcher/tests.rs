@@ -1,5 +1,6 @@
 use super::*;
 use crate::links::STALL_TIMEOUT;
+use crate::requests::RequestEvent;
 use crate::tests::{NOW, add_member, dials, make_slow, node, record};
 use crate::wire::frame::{Frame, Reply};
 use crate::{Membership, MembershipOutput};
@@ -222,6 +223,33 @@ fn joiner_asks_its_contact_points() {
     joins.remove(&contacts[0]);
     fixture.node.context.now = fixture.fetcher.next_timeout().unwrap();
     assert_eq!(fixture.send(&joins), ["b [1]"]);
+}
+
+#[test]
+fn joiner_turns_from_a_silent_contact_point() {
+    for (contacts, expected) in [(&["a", "b"][..], &["b [1, 2]"][..]), (&["a"], &[])] {
+        let mut fixture = Fixture::new(&[], &["member"]);
+        let contacts: Vec<_> = contacts.iter().copied().map(id).collect();
+        let joins: JoinLinks<'_> = contacts.iter().zip((0..).map(LinkId::dialed)).collect();
+        for (contact, link) in &joins {
+            fixture.node.context.links.open_join(*link, contact);
+        }
+        fixture.start("x", 1, "a");
+        assert_eq!(fixture.send(&joins), ["a [1]"]);
+        fixture.start("y", 2, "a");
+
+        let context = &mut fixture.node.context;
+        context.now = NOW + STALL_TIMEOUT;
+        context.requests_mut().handle_timeout();
+        let Some(RequestEvent::Delayed(request)) = context.requests.poll() else {
+            panic!("the request should be delayed");
+        };
+        fixture
+            .fetcher
+            .handle_miss(context, request.id, &request.peer, MissCause::Delayed);
+        context.now = fixture.fetcher.next_timeout().unwrap();
+        assert_eq!(fixture.send(&joins), expected);
+    }
 }
 
 /// A member can invent any number of senders.
