@@ -93,7 +93,9 @@ class ChangingCluster(LoopbackCluster):
         self._repeat(self.size, replace_oldest)
 
     def kill_one(self) -> None:
-        self._stop(self._pick(), signal.SIGKILL)
+        member = self._pick()
+        self.killed.add(member)
+        self._stop(member, signal.SIGKILL)
         self._wait_until(self.has_converged)
 
     def idle(self, seconds: float) -> None:

@@ -30,7 +30,8 @@ class LoopbackCluster:
         self.views: dict[int, set[int]] = {}
         # The observers that have reported each change to each member.
         self.reports: defaultdict[tuple[Change, int], set[int]] = defaultdict(set)
-        # The (observer, member) pairs in which a running member was declared dead.
+        self.killed: set[int] = set()
+        # The (observer, member) pairs in which a member was declared dead although it was running or had left.
         self.false_verdicts: set[tuple[int, int]] = set()
         self._unread: dict[int, int] = {}
         self._partial_lines: dict[int, bytes] = {}
@@ -56,6 +57,7 @@ class LoopbackCluster:
             )
 
     def kill(self, member: int) -> None:
+        self.killed.add(member)
         process = self.processes.pop(member)
         process.kill()
         process.wait()
@@ -110,5 +112,5 @@ class LoopbackCluster:
             self.views[observer].add(member)
         elif change in (Change.DIED, Change.LEFT):
             self.views[observer].discard(member)
-        if change == Change.DIED and member in self.processes:
+        if change == Change.DIED and member not in self.killed:
             self.false_verdicts.add((observer, member))
