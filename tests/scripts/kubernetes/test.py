@@ -264,7 +264,7 @@ class Brokers:
         self.write_secret()
         self.kubectl("create", "configmap", "phalanx-revoked", "--from-literal=revoked.txt=# Revoked keys")
         manifest = MANIFEST.read_text().split("# A CA for this cluster alone")[0]
-        self.kubectl("apply", "-f", "-", input=manifest.replace("image: phalanx:0.3.0", f"image: {image}"))
+        self.kubectl("apply", "-f", "-", input=manifest.replace("image: phalanx:0.4.0", f"image: {image}"))
         # The local cluster validates the policy, but its network plugin doesn't enforce it.
         self.kubectl("apply", "-f", POLICY)
         self.wait_until_formed()
