@@ -1,9 +1,9 @@
 #!/usr/bin/env python3
 """Measures what everyday changes cost a settled cluster of real nodes, for Phalanx with TLS and for Serf.
 
-    cargo build --profile dist --package phalanx-cli
-    sudo benches/serf/churn.py target/dist/phalanx --serf target/serf.deb --nodes 50 200 400
-    sudo benches/serf/churn.py target/dist/phalanx --nodes 1000 --pace 0.6 --changes kill
+    cargo build --release --package phalanx-cli
+    sudo benches/serf/churn.py target/release/phalanx --serf target/serf.deb --nodes 50 200 400
+    sudo benches/serf/churn.py target/release/phalanx --nodes 1000 --pace 1.1 --changes kill
 
 Requires root and iproute2, and the machine should be otherwise idle. See docs/explanation/measured-results.md for where
 to get Serf's package. Exits with 1 if a node exits or a change doesn't reach every node.
@@ -37,6 +37,7 @@ CHANGES = ["join", "leave", "metadata", "deploy", "kill"]
 AFTERMATH_SECONDS = 3
 IDLE_SECONDS = 30
 TIMEOUT = 180
+PROGRESS_STEPS = 50
 # Reading every log takes longer in a larger cluster, so polls are spaced out to keep the observer's load constant.
 POLL_SECONDS_PER_NODE = 0.0001
 
@@ -141,6 +142,9 @@ class ChangingCluster(LoopbackCluster):
         for number in range(count):
             self.idle(started + number * self.pace - time.monotonic())
             step()
+            if (number + 1) % PROGRESS_STEPS == 0:
+                elapsed = time.monotonic() - started
+                print(f"{number + 1} starts in {elapsed:.0f} s, {self.false_deaths()} false deaths", file=sys.stderr)
         self._wait_until(self.has_converged)
 
     def _wait_until(self, condition: Callable[[], bool]) -> None:
@@ -160,7 +164,7 @@ def main() -> None:
     parser.add_argument("binary", type=Path, help="optimised build of phalanx")
     parser.add_argument("--serf", type=Path, metavar="PACKAGE", help="Debian's serf package, to compare with")
     parser.add_argument("--nodes", type=int, nargs="+", default=[50], help="cluster sizes (default: 50)")
-    parser.add_argument("--pace", type=float, default=0.3, help="seconds between starts (default: 0.3)")
+    parser.add_argument("--pace", type=float, default=0.5, help="seconds between starts (default: 0.5)")
     parser.add_argument("--samples", type=int, default=5, help="repeats of each change but a deploy (default: 5)")
     parser.add_argument("--changes", choices=CHANGES, nargs="+", default=CHANGES[:-1], help="(default: all but kill)")
     args = parser.parse_args()
@@ -178,13 +182,20 @@ def main() -> None:
         programs.append(Serf(args.serf, directory / "serf"))
     print("| nodes | program | change | time | dials | traffic | CPU time | false deaths |")
     print("|--:|---|---|--:|--:|--:|--:|--:|", flush=True)
+    has_failed = False
     for size in args.nodes:
         for program in programs:
             cluster = ChangingCluster(program, directory / f"{program.name}-{size}", size, args.pace)
             try:
                 measure(cluster, args.changes, args.samples)
+            except BenchmarkError as error:
+                # The other clusters are still worth measuring.
+                print(f"error: {error}; {cluster.false_deaths()} false deaths", file=sys.stderr)
+                has_failed = True
             finally:
                 cluster.close()
+    if has_failed:
+        sys.exit(1)
     shutil.rmtree(directory)
 
 
