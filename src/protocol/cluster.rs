@@ -145,6 +145,23 @@ impl ClusterOriginTracker {
             .is_some_and(|ours| are_distinct_clusters(now, ours, theirs))
     }
 
+    /// Returns whether a dialed peer founded this cluster with us, even if it has another origin.
+    ///
+    /// A partition can separate the founders before they agree on an origin. They still know each
+    /// other as members then. Two clusters that start at the same moment can have equal ids and
+    /// generations too, but not at the same address.
+    pub(crate) fn is_cofounder(
+        &self,
+        certificates: &MemberCertificates<'_>,
+        peer: &PeerInfo,
+    ) -> bool {
+        let origins = self.origin.zip(peer.origin);
+        let member = certificates.swim.member(peer.id.as_str());
+        origins.is_some_and(|(ours, theirs)| formed_together(ours, theirs))
+            && member.is_some_and(|member| member.addr() == peer.addr)
+            && certificates.is_member(peer)
+    }
+
     /// Decides whether the peer that answered at a member's or contact point's former address
     /// belongs to our cluster.
     pub(crate) fn classify_peer(

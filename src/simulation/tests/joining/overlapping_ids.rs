@@ -1,5 +1,6 @@
 //! Tests that two clusters stay apart for exactly as long as a merge would stop a live broker.
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use tokio::time::sleep;
@@ -304,6 +305,57 @@ fn duplicate_gateway_does_not_keep_brokers_apart() {
         site.network.remove_rule(partition);
         site.expect_merge(&brokers).await;
         assert!(site.logged_refusals().is_empty());
+        Ok(())
+    });
+}
+
+/// Nodes that start together may found the cluster twice, and only agree on its origin after a sync.
+#[test]
+fn twins_meet_although_partition_preceded_first_sync() {
+    let has_disagreed = AtomicBool::new(false);
+    with_and_without_tls(async |site| {
+        let mut nodes = Vec::new();
+        for (id, host) in OLD.iter().enumerate() {
+            nodes.push(site.node(*host, id, OLD).start().await?);
+        }
+        sleep(Duration::from_millis(200)).await;
+        let origin = |node| AdminHandle::new(node).snapshot().cluster.origin;
+        let origins: Vec<_> = nodes.iter().map(origin).collect();
+        let is_unique = |own| origins.iter().filter(|it| *it == own).count() == 1;
+        let apart = origins.iter().position(is_unique);
+        has_disagreed.fetch_or(apart.is_some(), Ordering::Relaxed);
+        let apart = apart.unwrap_or(0);
+        let (replaced, other) = ((apart + 1) % 3, (apart + 2) % 3);
+
+        let partition = site.cut_off(&[OLD[apart], NEW[0]]);
+        sleep(secs(60)).await;
+        let twin = site.node(NEW[0], replaced, OLD).start().await?;
+        sleep(secs(10)).await;
+        site.network.remove_rule(partition);
+        site.expect_merge([&nodes[apart], &nodes[other], &twin])
+            .await;
+        Ok(())
+    });
+    assert!(
+        has_disagreed.into_inner(),
+        "some seed should found the cluster twice"
+    );
+}
+
+/// Without TLS, nothing but their addresses tells these clusters' members apart.
+#[test]
+fn clusters_started_at_same_moment_stay_apart() {
+    with_and_without_tls(async |site| {
+        let (mut old, mut new) = (Vec::new(), Vec::new());
+        for id in 0..3 {
+            old.push(site.node(OLD[id], id, &OLD[..1]).start().await?);
+            new.push(site.node(NEW[id], id, &NEW[..1]).start().await?);
+        }
+        sleep(secs(5)).await;
+        let gateway = site.gateway(7, &[OLD[0], NEW[0]]).await?;
+        sleep(RETRY_TIME).await;
+        assert!(is_whole(&old) && is_whole(&new));
+        assert_ne!(sees(&old[0], &gateway), sees(&new[0], &gateway));
         Ok(())
     });
 }
