@@ -14,6 +14,7 @@ cluster has stopped opening connections, which can take a new Phalanx node a min
 """
 
 import argparse
+import os
 import random
 import shutil
 import signal
@@ -174,6 +175,9 @@ def main() -> None:
     if not shutil.which(binary):
         raise BenchmarkError(f"{binary} is not an executable; see --help for how to build it")
     isolate()
+    # An overloaded cluster would otherwise starve this process too. The nodes don't inherit its priority.
+    os.sched_setscheduler(0, os.SCHED_OTHER | os.SCHED_RESET_ON_FORK, os.sched_param(0))
+    os.nice(-20)
 
     # The directory is left behind after a failure, because it holds the logs.
     directory = Path(tempfile.mkdtemp(prefix="phalanx-churn-"))
