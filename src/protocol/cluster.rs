@@ -16,7 +16,7 @@ use crate::identities::MemberCertificates;
 use crate::interface::{Event, PeerInfo};
 use crate::wire::origin::{ClusterInfo, ClusterOrigin};
 use phalanx_common::Timestamp;
-use phalanx_gossip::member::MemberId;
+use phalanx_gossip::member::{MemberId, Role};
 
 /// Two origins are treated as the same cluster if they were created less than this far apart, and
 /// the newer origin is younger than [`FORMATION_WINDOW`].
@@ -149,7 +149,8 @@ impl ClusterOriginTracker {
     ///
     /// A partition can separate the founders before they agree on an origin. They still know each
     /// other as members then. Two clusters that start at the same moment can have equal ids and
-    /// generations too, but not at the same address.
+    /// generations too, but not at the same address. A gateway proves nothing, since it may have
+    /// failed over to another cluster.
     pub(crate) fn is_cofounder(
         &self,
         certificates: &MemberCertificates<'_>,
@@ -158,7 +159,8 @@ impl ClusterOriginTracker {
         let origins = self.origin.zip(peer.origin);
         let member = certificates.swim.member(peer.id.as_str());
         origins.is_some_and(|(ours, theirs)| formed_together(ours, theirs))
-            && member.is_some_and(|member| member.addr() == peer.addr)
+            && member
+                .is_some_and(|member| member.role() == Role::Broker && member.addr() == peer.addr)
             && certificates.is_member(peer)
     }
 
