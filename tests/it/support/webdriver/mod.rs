@@ -108,6 +108,9 @@ impl BrowserPage {
     }
 
     /// Runs a script and returns its result.
+    ///
+    /// Firefox gives the script its own global object, so assign to the page's globals through
+    /// `window`.
     pub(crate) fn run(&self, script: &str) -> Value {
         self.session.run(script)
     }

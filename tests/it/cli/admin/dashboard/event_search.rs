@@ -56,10 +56,10 @@ fn browser_dashboard_finds_unlisted_members() {
     };
     page.run(
         "const realFetch = fetch;
-        fetch = async (url, ...rest) => {
+        window.fetch = async (url, ...rest) => {
             const response = await realFetch(url, ...rest);
             if (!String(url).includes('events/recent')) return response;
-            fetch = realFetch;
+            window.fetch = realFetch;
             const recent = await response.json();
             recent.events.push({ id: `${parseInt(recent.last)}-999`, at: new Date().toISOString(),
                 kind: 'MembersUnlisted', text: 'stopped expecting them', members: ['7', '12'] });

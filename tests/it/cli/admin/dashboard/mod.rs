@@ -763,7 +763,7 @@ fn browser_dashboard_follows_restart_despite_wrong_clock() {
     drop(broker);
     page.wait_for("#link", "(connection failed)");
     let age = page.text("#members time");
-    page.run("document.getElementById('check-pairs').click(); polls = 0");
+    page.run("document.getElementById('check-pairs').click(); window.polls = 0");
     page.wait_for("#check-result", "The test could not run");
     wait_until("over ten seconds of polls have failed", TIMEOUT, || {
         let polls = page.run("return polls");
@@ -922,7 +922,7 @@ fn issue(fixture: &BrokerFixture, ca: &TestCa, id: usize, lifetime: Duration) ->
 
 /// Waits for a whole poll to start and finish. The page must have been loaded with [`COUNT_POLLS`].
 fn wait_for_poll(page: &BrowserPage) {
-    page.run("polls = 0");
+    page.run("window.polls = 0");
     wait_until("the page has polled", TIMEOUT, || {
         let polls = page.run("return polls");
         (polls.as_u64() >= Some(2))
