@@ -11,13 +11,15 @@ use phalanx_protocol::Reachability;
 
 /// How long an isolated node may keep reporting `Connected`.
 const NOTICE_TIME: Duration = secs(10);
+/// A node with at least this many voters counts only them.
+const COUNTED_VOTERS_MIN: u32 = 3;
 
 impl Run<'_> {
     pub(super) fn check_reachability(&self, life: &Life, verdicts: &mut Verdicts) {
         for &(at, status) in &life.reachability {
             if self.reaches_majority(life, at) {
                 let violation = (status == Reachability::CutOff)
-                    .then(|| format!("{life} is cut off at {at:?}, but reaches most members"));
+                    .then(|| format!("{life} is cut off at {at:?}, but reaches a majority"));
                 verdicts.record(Promise::CutOffIsTrue, violation);
             }
             if self.is_isolated(life, at) {
@@ -28,13 +30,20 @@ impl Run<'_> {
         }
     }
 
-    /// Returns whether the node has had clean links to most members for [`SETTLE_TIME`].
+    /// Returns whether the node has had clean links for [`SETTLE_TIME`] to most of the members that
+    /// it counts.
     fn reaches_majority(&self, life: &Life, at: Duration) -> bool {
         let window = before(at, SETTLE_TIME);
         let reached = self.running(window.clone()).filter(|other| {
             life.has_seen(other, *window.start()) && self.is_clean(life, other, &window)
         });
-        life.runs(&window) && reached.count() > self.setup.members as usize / 2
+        let is_majority = if self.setup.voters >= COUNTED_VOTERS_MIN {
+            let is_voter = |other: &&Life| self.setup.voters().any(|it| it == other.id.member);
+            self.setup.is_majority(reached.filter(is_voter).count())
+        } else {
+            reached.count() > self.setup.members as usize / 2
+        };
+        life.runs(&window) && is_majority
     }
 
     /// Returns whether the node has been unable to reach anyone for [`NOTICE_TIME`], having been in
