@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 
 use crate::member::MemberId;
 use crate::swim::Swim;
+use crate::swim::config::SwimConfig;
 use crate::swim::index::MemberIndex;
 use phalanx_common::Timestamp;
 
@@ -19,6 +20,8 @@ pub(crate) struct LastHeard {
     refusing: BTreeSet<MemberIndex>,
     /// When this node last had to refute an accusation.
     accused_at: Option<Timestamp>,
+    /// Until when any message counts as an answer, because other acks may be queued like a late one.
+    lenient_until: Timestamp,
 }
 
 /// Each time is zero until it has happened.
@@ -47,6 +50,10 @@ impl LastHeard {
         self.accused_at = Some(now);
     }
 
+    pub(crate) fn record_late_ack(&mut self, now: Timestamp, config: &SwimConfig) {
+        self.lenient_until = now + config.effective_probe_interval();
+    }
+
     pub(crate) fn record_refusal(&mut self, member: MemberIndex) {
         self.refusing.insert(member);
     }
@@ -66,24 +73,19 @@ impl Swim {
 
     /// Like [`Self::last_heard`], but discounts messages that a node would also receive if it
     /// couldn't send. Anything but an ack only counts up to the latest response from any member, and
-    /// not for one failure timeout after an accusation. While round trips are long, any message
-    /// counts, since the acks may be queued.
+    /// not for one failure timeout after an accusation. Regardless of both, any message counts
+    /// up to one probe interval after the latest late ack.
     #[must_use]
     pub fn last_answered(&self, id: &MemberId) -> Timestamp {
         let times = self.times(id);
         let timeout = self.context.config.failure_timeout;
         let accused_at = self.last_heard.accused_at;
         let may_be_unheard = accused_at.is_some_and(|at| times.heard_at < at + timeout);
-        if self.has_long_round_trips() {
-            times.heard_at
-        } else if may_be_unheard {
-            times.answered_at
-        } else {
-            let while_heard = times
-                .heard_at
-                .min(self.prober.credibility.last_response_at());
-            times.answered_at.max(while_heard)
+        let mut counts_until = self.last_heard.lenient_until;
+        if !may_be_unheard {
+            counts_until = counts_until.max(self.prober.credibility.last_response_at());
         }
+        times.answered_at.max(times.heard_at.min(counts_until))
     }
 
     /// Returns whether this node's recent probes took longer than the probe timeout to be acked.
