@@ -20,7 +20,7 @@ pub(crate) struct LastHeard {
     refusing: BTreeSet<MemberIndex>,
     /// When this node last had to refute an accusation.
     accused_at: Option<Timestamp>,
-    /// Until when any message counts as an answer, because other acks may be queued like a late one.
+    /// One probe interval after the latest late ack.
     lenient_until: Timestamp,
 }
 
@@ -72,9 +72,11 @@ impl Swim {
     }
 
     /// Like [`Self::last_heard`], but discounts messages that a node would also receive if it
-    /// couldn't send. Anything but an ack only counts up to the latest response from any member, and
-    /// not for one failure timeout after an accusation. Regardless of both, any message counts
-    /// up to one probe interval after the latest late ack.
+    /// couldn't send.
+    ///
+    /// Anything but an ack is dated back to the latest response from any member, and is ignored for
+    /// one failure timeout after an accusation. A late ack suggests that others are queued, though,
+    /// so a message is never ignored or dated back further than one probe interval after that ack.
     #[must_use]
     pub fn last_answered(&self, id: &MemberId) -> Timestamp {
         let times = self.times(id);

@@ -4,36 +4,51 @@ use super::*;
 use crate::swim::probe::pings::PingPurpose;
 
 const SECOND: Duration = Duration::from_secs(1);
+const ACKED_AT: Timestamp = Timestamp::from_secs(1_001);
 
-/// Returns an accused node that has pinged `a`, and received the ack at `START + SECOND`.
-fn accused_node(round_trip: Duration) -> Swim {
+/// Returns an accused node that has pinged `a` and received the ack, along with the ping's nonce.
+fn accused_node(purpose: PingPurpose, round_trip: Duration) -> (Swim, u64) {
     let others = [record("a", 1, 0), record("b", 1, 0)];
     let mut swim = swim_with_members(SwimConfig::lan(), &others);
     let suspicion = accusation("me", (1, 0), AccusationKind::Suspect, "a");
     receive(&mut swim, START, "a", &GossipMessage::Gossip, &[suspicion]);
     let index = swim.view.members.find("a").unwrap();
-    let sent_at = START + SECOND - round_trip;
-    let nonce = swim.probes(sent_at).nonce(index, PingPurpose::External);
-    receive(&mut swim, START + SECOND, "a", &ack(nonce), &[]);
-    swim
+    let nonce = swim.probes(ACKED_AT - round_trip).nonce(index, purpose);
+    receive(&mut swim, ACKED_AT, "a", &ack(nonce), &[]);
+    (swim, nonce)
+}
+
+/// Delivers gossip from `b`, and returns when `b` is then considered to have answered.
+fn answer_time_of_gossip(swim: &mut Swim, now: Timestamp) -> Timestamp {
+    receive(swim, now, "b", &GossipMessage::Gossip, &[]);
+    swim.last_answered(&id("b"))
 }
 
 #[test]
 fn accused_node_only_counts_acks() {
-    let mut swim = accused_node(SECOND / 100);
-    let now = START + SECOND;
-    receive(&mut swim, now, "b", &GossipMessage::Gossip, &[]);
-    assert_eq!(swim.last_answered(&id("a")), now);
-    assert_eq!(swim.last_heard(&id("b")), now);
-    assert_eq!(swim.last_answered(&id("b")), Timestamp::ZERO);
+    let (mut swim, _) = accused_node(PingPurpose::External, SECOND / 100);
+    assert_eq!(swim.last_answered(&id("a")), ACKED_AT);
+    assert_eq!(answer_time_of_gossip(&mut swim, ACKED_AT), Timestamp::ZERO);
 }
 
 #[test]
-fn late_ack_lets_any_message_count_for_one_probe_interval() {
-    let mut swim = accused_node(SECOND / 2);
-    let end = START + SECOND + SwimConfig::lan().effective_probe_interval();
-    for (now, expected) in [(end - SECOND / 2, end - SECOND / 2), (end + SECOND, end)] {
-        receive(&mut swim, now, "b", &GossipMessage::Gossip, &[]);
-        assert_eq!(swim.last_answered(&id("b")), expected);
-    }
+fn late_ack_lets_any_message_count_up_to_one_probe_interval_later() {
+    let (mut swim, _) = accused_node(PingPurpose::External, SECOND / 2);
+    let end = ACKED_AT + SwimConfig::lan().effective_probe_interval();
+    assert_eq!(answer_time_of_gossip(&mut swim, ACKED_AT), ACKED_AT);
+    assert_eq!(answer_time_of_gossip(&mut swim, end + SECOND), end);
+}
+
+#[test]
+fn duplicate_ack_is_not_late() {
+    let (mut swim, nonce) = accused_node(PingPurpose::External, SECOND / 100);
+    let now = ACKED_AT + SECOND;
+    receive(&mut swim, now, "a", &ack(nonce), &[]);
+    assert_eq!(answer_time_of_gossip(&mut swim, now), Timestamp::ZERO);
+}
+
+#[test]
+fn relayed_ack_is_not_late() {
+    let (mut swim, _) = accused_node(PingPurpose::Indirect { probe: 1 }, SECOND / 2);
+    assert_eq!(answer_time_of_gossip(&mut swim, ACKED_AT), Timestamp::ZERO);
 }
