@@ -17,7 +17,7 @@ function drawSummary({ diagnosis: { summary, alive, expected, problems } }) {
 
 const REACHABILITY = {
   connected: "connected",
-  cut_off: "cut off, since most of the expected members are silent",
+  cut_off: "cut off, since most voters or expected members are silent",
   unknown: "unknown, since this node has yet to hear from its cluster",
 };
 

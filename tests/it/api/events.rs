@@ -224,7 +224,7 @@ fn reachability_changes_are_events() {
         });
         let expected = [
             "this node is connected",
-            "this node is cut off: most of the members it expects are silent",
+            "this node is cut off: most of its voters or expected members are silent",
             "this node is no longer cut off",
         ];
         assert_eq!(texts.await, expected);
