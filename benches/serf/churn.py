@@ -2,8 +2,8 @@
 """Measures what everyday changes cost a settled cluster of real nodes, for Phalanx with TLS and for Serf.
 
     cargo build --release --package phalanx-cli
-    sudo benches/serf/churn.py target/release/phalanx --serf target/serf.deb --nodes 50 200 400
-    sudo benches/serf/churn.py target/release/phalanx --nodes 1000 --pace 1.1 --changes kill
+    sudo benches/serf/churn.py target/release/phalanx --serf target/serf.deb --nodes 200 --pace 1
+    sudo benches/serf/churn.py target/release/phalanx --nodes 400 --pace 1.5 --changes kill
 
 Requires root and iproute2, and the machine should be otherwise idle. See docs/explanation/measured-results.md for where
 to get Serf's package. Exits with 1 if a node exits or a change doesn't reach every node.
