@@ -90,12 +90,10 @@ impl Swim {
         times.answered_at.max(times.heard_at.min(counts_until))
     }
 
-    /// Returns whether this node's recent probes took longer than the probe timeout to be acked.
+    /// Returns whether a late ack lets any message count as an answer given since that time.
     #[must_use]
-    pub fn has_long_round_trips(&self) -> bool {
-        self.prober
-            .late_acks
-            .has_long_round_trips(&self.context.config)
+    pub fn is_lenient_since(&self, since: Timestamp) -> bool {
+        since <= self.last_heard.lenient_until
     }
 
     fn times(&self, id: &MemberId) -> Times {

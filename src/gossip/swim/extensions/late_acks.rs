@@ -43,12 +43,6 @@ impl LateAcks {
         self.members.len() > 1
     }
 
-    /// Returns whether a recent ack took longer than the unscaled probe timeout. Unlike
-    /// [`Self::is_slow`], this stays true once the local health score has caught up with the delays.
-    pub(crate) fn has_long_round_trips(&self, config: &SwimConfig) -> bool {
-        self.peak > config.probe_timeout
-    }
-
     /// Returns how long to wait for an answer before sending anything more to get one.
     pub(crate) fn patience(&self) -> Duration {
         self.peak * 2
