@@ -32,7 +32,7 @@ fn accused_node_only_counts_acks() {
 }
 
 #[test]
-fn late_ack_lets_any_message_count_up_to_one_probe_interval_later() {
+fn late_ack_briefly_makes_messages_count() {
     let (mut swim, _) = accused_node(PingPurpose::External, SECOND / 2);
     let end = ACKED_AT + SwimConfig::lan().effective_probe_interval();
     assert_eq!(answer_time_of_gossip(&mut swim, ACKED_AT), ACKED_AT);
