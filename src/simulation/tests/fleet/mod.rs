@@ -145,7 +145,7 @@ fn workers_started_during_absence_are_expected() -> Verdict {
     fleet.away = [&absent, &contacts[..2]].concat();
     fleet.workers.retain(|node| !fleet.away.contains(node));
     fleet.cut(FaultEffect::Cut);
-    fleet.expect_within(NOTICE_TIME, &absent, CutOff)?;
+    fleet.expect_within(NOTICE_TIME, &fleet.away.clone(), CutOff)?;
     fleet.expect_minority_stopped(secs(30))
 }
 
