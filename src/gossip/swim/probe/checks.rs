@@ -166,7 +166,7 @@ impl ProbeHandler<'_> {
     /// Requests an idle connection to the target of an acked probe. If the process at either end
     /// later exits, its kernel will then have a connection to close.
     ///
-    /// A timely ack suggests that there is CPU to spare, so the member at the mirrored position in
+    /// A timely ack suggests that there is CPU to spare, so the member at the opposite position in
     /// the probe order is dialed too. This covers every member within half a round.
     pub(super) fn monitor(&mut self, probe: &Probe) {
         if probe.cause != ProbeCause::Turn {
