@@ -28,7 +28,7 @@ pub(crate) struct LastHeard {
 #[derive(Clone, Copy, Debug, Default)]
 struct Times {
     heard_at: Timestamp,
-    /// When the member last showed that it hears this node too.
+    /// When the member was last known to hear this node too, or presumed to after a late ack.
     answered_at: Timestamp,
 }
 
@@ -37,7 +37,9 @@ impl LastHeard {
         if self.times.len() <= member.row() {
             self.times.resize(member.row() + 1, Times::default());
         }
-        self.times[member.row()].heard_at = now;
+        let times = &mut self.times[member.row()];
+        times.heard_at = now;
+        times.answered_at = times.answered_at.max(now.min(self.lenient_until));
         self.refusing.remove(&member);
     }
 
@@ -76,21 +78,22 @@ impl Swim {
     ///
     /// Anything but an ack is dated back to the latest response from any member, and is ignored for
     /// one failure timeout after an accusation. A late ack suggests that others are queued, though,
-    /// so a message is never ignored or dated back further than one probe interval after that ack.
+    /// so a message that follows it is never ignored, or dated back further than one probe interval
+    /// after that ack.
     #[must_use]
     pub fn last_answered(&self, id: &MemberId) -> Timestamp {
         let times = self.times(id);
         let timeout = self.context.config.failure_timeout;
         let accused_at = self.last_heard.accused_at;
         let may_be_unheard = accused_at.is_some_and(|at| times.heard_at < at + timeout);
-        let mut counts_until = self.last_heard.lenient_until;
-        if !may_be_unheard {
-            counts_until = counts_until.max(self.prober.credibility.last_response_at());
+        if may_be_unheard {
+            return times.answered_at;
         }
-        times.answered_at.max(times.heard_at.min(counts_until))
+        let responded_at = self.prober.credibility.last_response_at();
+        times.answered_at.max(times.heard_at.min(responded_at))
     }
 
-    /// Returns whether a late ack lets any message count as an answer given since that time.
+    /// Returns whether a late ack lets any further message count as an answer given since that time.
     #[must_use]
     pub fn is_lenient_since(&self, since: Timestamp) -> bool {
         since <= self.last_heard.lenient_until

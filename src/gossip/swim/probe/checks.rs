@@ -52,7 +52,7 @@ impl ProbeHandler<'_> {
         let nonce = self.nonce(suspect, PingPurpose::Check);
         self.sender.check_suspect(suspect, nonce);
         if let Some(relay) = relay {
-            let nonce = self.nonce(relay, PingPurpose::Check);
+            let nonce = self.nonce(relay, PingPurpose::IndirectCheck);
             self.sender.ping_req(relay, suspect, nonce);
         }
     }
@@ -63,7 +63,7 @@ impl ProbeHandler<'_> {
             .known_relay(suspect)
             .or_else(|| self.sample_alive(suspect))
         {
-            let nonce = self.nonce(relay, PingPurpose::Check);
+            let nonce = self.nonce(relay, PingPurpose::IndirectCheck);
             self.sender.ping_req(relay, suspect, nonce);
         }
     }

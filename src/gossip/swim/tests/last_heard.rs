@@ -52,3 +52,32 @@ fn relayed_ack_is_not_late() {
     let (mut swim, _) = accused_node(PingPurpose::Indirect { probe: 1 }, SECOND / 2);
     assert_eq!(answer_time_of_gossip(&mut swim, ACKED_AT), Timestamp::ZERO);
 }
+
+#[test]
+fn relayed_notification_is_not_late() {
+    let (mut swim, _) = accused_node(PingPurpose::External, SECOND / 100);
+    drain(&mut swim);
+    let suspect = swim.view.members.find("b").unwrap();
+    swim.probes(ACKED_AT).notify_through_relay(suspect);
+    let actions = drain(&mut swim);
+    let message = GossipBody::decode(sends(&actions)[0].1).unwrap().message;
+    let GossipMessage::PingReq { probe, .. } = message else {
+        panic!("expected a ping-req, got {message:?}");
+    };
+    let now = ACKED_AT + SECOND / 2;
+    receive(&mut swim, now, "a", &ack(probe), &[]);
+    assert_eq!(answer_time_of_gossip(&mut swim, now), Timestamp::ZERO);
+}
+
+#[test]
+fn late_ack_does_not_redeem_earlier_messages() {
+    let (mut swim, _) = accused_node(PingPurpose::External, SECOND / 100);
+    answer_time_of_gossip(&mut swim, ACKED_AT);
+    let now = ACKED_AT + 60 * SECOND;
+    let index = swim.view.members.find("a").unwrap();
+    let nonce = swim
+        .probes(now - SECOND)
+        .nonce(index, PingPurpose::External);
+    receive(&mut swim, now, "a", &ack(nonce), &[]);
+    assert_eq!(swim.last_answered(&id("b")), Timestamp::ZERO);
+}
