@@ -37,18 +37,7 @@ fn browser_dashboard_shows_joins_refusals_and_deaths() {
     let security = fixture.certificates();
     let start = |id: usize| {
         let mut variables = fixture.variables(id, &security[id], &[0, 1, 2]);
-        variables.extend([
-            ("ZEEBE_BROKER_CLUSTER_CLUSTERSIZE", "3".to_owned()),
-            // Make the suspicion last long enough for a slow browser to see it.
-            (
-                "ZEEBE_BROKER_CLUSTER_MEMBERSHIP_SUSPICIONFLOOR",
-                "30s".to_owned(),
-            ),
-            (
-                "ZEEBE_BROKER_CLUSTER_MEMBERSHIP_FAILURETIMEOUT",
-                "30s".to_owned(),
-            ),
-        ]);
+        variables.push(("ZEEBE_BROKER_CLUSTER_CLUSTERSIZE", "3".to_owned()));
         fixture.start_with_env(id, &variables)
     };
     let mut brokers = vec![start(0)];
@@ -94,6 +83,32 @@ fn browser_dashboard_shows_joins_refusals_and_deaths() {
     assert_accessible(&page);
     assert_no_external_requests(&page, &fixture);
     assert_disconnect_is_shown(&page, brokers);
+}
+
+#[ignore = "slow; run by `.ci/run book`"]
+#[test]
+fn browser_dashboard_shows_who_suspects_a_member() {
+    let Some(page) = BrowserPage::open() else {
+        return;
+    };
+    let fixture = BrokerFixture::new(3);
+    let brokers = start_patient_cluster(&fixture);
+    page.emulate("light", Viewport::DESKTOP);
+    visit(&page, &fixture);
+    page.wait_for("#verdict", "All 3 members are alive");
+    brokers[2].process.stop();
+    wait_until("broker 2 is suspected", TIMEOUT, || {
+        let cells = cells(&page, "suspects");
+        let is_seen = cells.iter().any(|cell| cell.ends_with(" suspects 2"));
+        is_seen.then_some(()).ok_or_else(|| format!("{cells:?}"))
+    });
+    page.wait_for("#attention", "Member 2 missed a probe");
+    page.wait_for("#members tr[data-member='2']", "suspected by ");
+    page.wait_for(
+        "#timeline li[data-kind='MemberSuspected']",
+        "2 is suspected by ",
+    );
+    page.assert_readable();
 }
 
 #[ignore = "slow; run by `.ci/run book`"]
@@ -304,6 +319,26 @@ fn visit_cluster(size: u16) -> Option<(BrowserPage, BrokerFixture, Vec<BrokerPro
     Some((page, fixture, brokers))
 }
 
+/// Starts three brokers that keep a stopped one suspect for longer than even a slow browser needs.
+fn start_patient_cluster(fixture: &BrokerFixture) -> [BrokerProcess; 3] {
+    let brokers = [0, 1, 2].map(|id| {
+        let mut variables = fixture.variables(id, &BrokerSecurity::Plain, &[0, 1, 2]);
+        variables.extend([
+            (
+                "ZEEBE_BROKER_CLUSTER_MEMBERSHIP_SUSPICIONFLOOR",
+                "5m".to_owned(),
+            ),
+            (
+                "ZEEBE_BROKER_CLUSTER_MEMBERSHIP_FAILURETIMEOUT",
+                "5m".to_owned(),
+            ),
+        ]);
+        fixture.start_with_env(id, &variables)
+    });
+    wait_for_view(&brokers.each_ref(), &alive(0..3));
+    brokers
+}
+
 fn assert_connectivity_check(page: &BrowserPage) {
     assert_eq!(cells(page, "verifies"), [""; 0]);
     wait_for_cells(page, "sees", &["0 sees 1", "0 sees 2"]);
@@ -343,15 +378,6 @@ fn assert_refusal_is_shown(page: &BrowserPage, fixture: &BrokerFixture) {
 }
 
 fn assert_death_is_shown(page: &BrowserPage, brokers: &mut [BrokerProcess]) {
-    brokers[2].process.stop();
-    wait_until("broker 2 is suspected", TIMEOUT, || {
-        let cells = cells(page, "suspects");
-        let is_seen = cells.iter().any(|cell| cell.ends_with(" suspects 2"));
-        is_seen.then_some(()).ok_or_else(|| format!("{cells:?}"))
-    });
-    page.wait_for("#attention", "Member 2 missed a probe");
-    page.wait_for("#members tr[data-member='2']", "suspected by ");
-    page.assert_readable();
     brokers[2].signal("KILL");
     brokers[2].wait();
     wait_for_view(&[&brokers[0]], &all_but(0..3, 2, "dead"));
@@ -362,10 +388,6 @@ fn assert_death_is_shown(page: &BrowserPage, brokers: &mut [BrokerProcess]) {
     page.wait_for("#check-result", "Members have changed since");
     page.wait_for("#members tbody tr:first-child time", "for ");
     page.wait_for("#members tbody tr:first-child", "process exited");
-    page.wait_for(
-        "#timeline li[data-kind='MemberSuspected']",
-        "2 is suspected by ",
-    );
     page.wait_for(
         "#timeline li[data-kind='MemberDied']",
         "2 was declared dead (",
@@ -641,22 +663,7 @@ fn browser_dashboard_matrix_agrees_with_doctor() {
         return;
     };
     let fixture = BrokerFixture::new(3);
-    let brokers = [0, 1, 2].map(|id| {
-        let mut variables = fixture.variables(id, &BrokerSecurity::Plain, &[0, 1, 2]);
-        // Keep a stopped broker among the live members.
-        variables.extend([
-            (
-                "ZEEBE_BROKER_CLUSTER_MEMBERSHIP_SUSPICIONFLOOR",
-                "5m".to_owned(),
-            ),
-            (
-                "ZEEBE_BROKER_CLUSTER_MEMBERSHIP_FAILURETIMEOUT",
-                "5m".to_owned(),
-            ),
-        ]);
-        fixture.start_with_env(id, &variables)
-    });
-    wait_for_view(&brokers.each_ref(), &alive(0..3));
+    let brokers = start_patient_cluster(&fixture);
     visit(&page, &fixture);
     page.wait_for("#verdict", "All 3 members are alive");
     brokers[2].process.stop();
