@@ -1,6 +1,8 @@
 //! Tests which messages show that a member still hears this node.
 
 use super::*;
+use crate::swim::extensions::final_check::CheckLength;
+use crate::swim::index::MemberIndex;
 use crate::swim::probe::pings::PingPurpose;
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -53,20 +55,36 @@ fn relayed_ack_is_not_late() {
     assert_eq!(answer_time_of_gossip(&mut swim, ACKED_AT), Timestamp::ZERO);
 }
 
-#[test]
-fn relayed_notification_is_not_late() {
+/// Runs `send`, which must ask `a` to ping `b`, and checks that a slow reply isn't taken as late.
+fn assert_slow_relay_is_not_late(send: impl FnOnce(&mut Swim, MemberIndex)) {
     let (mut swim, _) = accused_node(PingPurpose::External, SECOND / 100);
     drain(&mut swim);
     let suspect = swim.view.members.find("b").unwrap();
-    swim.probes(ACKED_AT).notify_through_relay(suspect);
+    send(&mut swim, suspect);
     let actions = drain(&mut swim);
-    let message = GossipBody::decode(sends(&actions)[0].1).unwrap().message;
+    let (_, body) = sends(&actions).pop().unwrap();
+    let message = GossipBody::decode(body).unwrap().message;
     let GossipMessage::PingReq { probe, .. } = message else {
         panic!("expected a ping-req, got {message:?}");
     };
     let now = ACKED_AT + SECOND / 2;
     receive(&mut swim, now, "a", &ack(probe), &[]);
     assert_eq!(answer_time_of_gossip(&mut swim, now), Timestamp::ZERO);
+}
+
+#[test]
+fn relayed_notification_is_not_late() {
+    assert_slow_relay_is_not_late(|swim, suspect| {
+        swim.probes(ACKED_AT).notify_through_relay(suspect);
+    });
+}
+
+#[test]
+fn relayed_final_check_is_not_late() {
+    assert_slow_relay_is_not_late(|swim, suspect| {
+        swim.probes(ACKED_AT)
+            .check_suspect(suspect, 1, CheckLength::Full);
+    });
 }
 
 #[test]
