@@ -167,7 +167,7 @@ impl ProbeHandler<'_> {
     /// later exits, its kernel will then have a connection to close.
     ///
     /// A timely ack suggests that there is CPU to spare, so the member at the opposite position in
-    /// the probe order is dialed too. This covers every member within half a round.
+    /// the probe order is dialed too, which connects to everyone in about half the time.
     pub(super) fn monitor(&mut self, probe: &Probe) {
         if probe.cause != ProbeCause::Turn {
             return;
