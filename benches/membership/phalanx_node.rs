@@ -246,6 +246,8 @@ fn record(number: usize, incarnation: u32) -> MemberRecord {
         protocols: ProtocolRange::CURRENT,
         metadata: MetadataVersion::default(),
         identity: None,
+        accepts_announcements: true,
+        voters: None,
     }
 }
 

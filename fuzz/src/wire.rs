@@ -336,6 +336,8 @@ fn record() -> MemberRecord {
             digest: Some(MetadataDigest([7; 16])),
         },
         identity: None,
+        accepts_announcements: true,
+        voters: None,
     }
 }
 

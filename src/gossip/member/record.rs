@@ -37,6 +37,12 @@ pub struct MemberRecord {
     /// The hash of the member's signed identity, or `None` if TLS is disabled.
     #[serde(skip)]
     pub identity: Option<IdentityDigest>,
+    /// Whether the member understands announcements. Older releases don't.
+    #[serde(skip)]
+    pub accepts_announcements: bool,
+    /// The voters that the member is configured with, if there are enough to decide its reachability.
+    #[serde(skip)]
+    pub voters: Option<DeclaredVoters>,
 }
 
 impl MemberRecord {
@@ -152,6 +158,24 @@ impl fmt::Debug for IdentityDigest {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&hex::encode(self.0))
     }
+}
+
+/// What a record says about its member's voter list, which is too long to include.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Encode, BorrowDecode)]
+pub struct DeclaredVoters {
+    /// Identifies the list.
+    pub list: VoterListDigest,
+    /// Whether the member is itself on the list.
+    pub is_voter: bool,
+}
+
+/// The length and hash of a voter list.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, BorrowDecode)]
+pub struct VoterListDigest {
+    /// The number of voters.
+    pub len: u8,
+    /// The SHA-256 hash of the sorted ids, separated by spaces and truncated to 8 bytes.
+    pub hash: [u8; 8],
 }
 
 #[cfg(test)]
