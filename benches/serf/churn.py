@@ -14,8 +14,11 @@ cluster has stopped opening connections, which can take a new Phalanx node a min
 """
 
 import argparse
+import contextlib
 import os
 import random
+import re
+import resource
 import shutil
 import signal
 import statistics
@@ -44,11 +47,15 @@ POLL_SECONDS_PER_NODE = 0.0001
 
 
 class Cost(NamedTuple):
-    """A duration, and what was used per node. Dials are TCP connection attempts."""
+    """A duration, and what was used per node.
+
+    Dials are TCP connection attempts, and wakeups are the times that a thread resumed after it had blocked.
+    """
 
     seconds: float
     dials: float
     traffic_kb: float
+    wakeups: float
     cpu_ms: float
 
     def minus(self, other: "Cost", times: float = 1) -> "Cost":
@@ -63,8 +70,9 @@ class ChangingCluster(LoopbackCluster):
         self.size = size
         self.pace = pace
         self._random = random.Random(size)
-        # These aren't reaped until the end, so that their CPU clocks can still be read.
+        # These are only reaped by `usage`, which needs their final figures.
         self._stopped: list[subprocess.Popen[bytes]] = []
+        self._exited: list[resource.struct_rusage] = []
 
     def grow(self) -> None:
         self.start(0, [])
@@ -120,8 +128,16 @@ class ChangingCluster(LoopbackCluster):
 
     def usage(self) -> Cost:
         """Returns the totals since the cluster started."""
-        cpu = sum(cpu_seconds(process.pid) for process in [*self.processes.values(), *self._stopped])
-        totals = self.tcp_counters()["ActiveOpens"], self.sent_bytes() / 1000, cpu * 1000
+        for process in list(self._stopped):
+            pid, status, usage = os.wait4(process.pid, os.WNOHANG)
+            if pid:
+                process.returncode = os.waitstatus_to_exitcode(status)
+                self._stopped.remove(process)
+                self._exited.append(usage)
+        pids = [process.pid for process in [*self.processes.values(), *self._stopped]]
+        cpu = sum(map(cpu_seconds, pids)) + sum(it.ru_utime + it.ru_stime for it in self._exited)
+        woken = sum(map(wakeups, pids)) + sum(it.ru_nvcsw for it in self._exited)
+        totals = self.tcp_counters()["ActiveOpens"], self.sent_bytes() / 1000, woken, cpu * 1000
         return Cost(time.monotonic(), *(total / self.size for total in totals))
 
     def _start_next(self) -> None:
@@ -160,6 +176,16 @@ class ChangingCluster(LoopbackCluster):
             self.poll()
 
 
+def wakeups(pid: int) -> int:
+    """Counts the voluntary context switches of a process's current threads."""
+    total = 0
+    for status in Path(f"/proc/{pid}/task").glob("*/status"):
+        # The thread may exit at any moment.
+        with contextlib.suppress(FileNotFoundError, ProcessLookupError):
+            total += sum(map(int, re.findall(r"\nvoluntary_ctxt_switches:\s+(\d+)", status.read_text())))
+    return total
+
+
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("binary", type=Path, help="optimised build of phalanx")
@@ -184,8 +210,8 @@ def main() -> None:
     programs: list[Phalanx | Serf] = [Phalanx(binary, 2 * max(args.nodes) + args.samples, directory / "certs")]
     if args.serf:
         programs.append(Serf(args.serf, directory / "serf"))
-    print("| nodes | program | change | time | dials | traffic | CPU time | false deaths |")
-    print("|--:|---|---|--:|--:|--:|--:|--:|", flush=True)
+    print("| nodes | program | change | time | dials | traffic | wakeups | CPU time | false deaths |")
+    print("|--:|---|---|--:|--:|--:|--:|--:|--:|", flush=True)
     has_failed = False
     for size in args.nodes:
         for program in programs:
@@ -206,7 +232,7 @@ def main() -> None:
 def measure(cluster: ChangingCluster, changes: list[str], samples: int) -> None:
     started = time.monotonic()
     cluster.grow()
-    growth = cluster.usage().minus(Cost(started, 0, 0, 0))
+    growth = cluster.usage().minus(Cost(started, 0, 0, 0, 0))
     print_row(cluster, "growing, with idling", [growth.seconds], growth)
     cluster.settle()
     before = cluster.usage()
@@ -237,7 +263,8 @@ def print_row(cluster: ChangingCluster, change: str, times: list[float], cost: C
     spread = f" ({min(times):.2f}–{max(times):.2f})" if len(times) > 1 else ""
     print(
         f"| {cluster.size} | {cluster.program.name} | {change} | {statistics.median(times):.2f} s{spread} "
-        f"| {cost.dials:.2f} | {cost.traffic_kb:.1f} kB | {cost.cpu_ms:.1f} ms | {cluster.false_deaths()} |",
+        f"| {cost.dials:.2f} | {cost.traffic_kb:.1f} kB | {cost.wakeups:.1f} | {cost.cpu_ms:.2f} ms "
+        f"| {cluster.false_deaths()} |",
         flush=True,
     )
     cluster.false_verdicts.clear()
