@@ -43,8 +43,8 @@ pub struct SwimConfig {
     /// Like `broadcast_disputes`, but for changes to this node's own record and for members that
     /// join through this node.
     ///
-    /// Even when this is disabled, a drain is broadcast, and a new member's record is sent to 8
-    /// members immediately.
+    /// This only matters while changes are too frequent to announce, or without UDP. At other
+    /// times, every member is told of a change immediately anyway.
     pub broadcast_updates: bool,
     /// Maximum datagram size in bytes, including the header and authentication tag. Must be at
     /// least 576.

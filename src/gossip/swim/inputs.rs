@@ -9,7 +9,8 @@ use super::{
     Channel, DisconnectKind, FallbackProbeOutcome, GossipBodyError, PortState, RecordVerifier,
     Swim, SwimAction,
 };
-use crate::member::{Generation, MemberId, MemberRecord};
+use crate::member::{Generation, MemberId, MemberRecord, MemberState};
+use crate::wire::delivery::Delivery;
 use crate::wire::message::{GossipBody, GossipMessage, UpdateIter};
 use crate::wire::standing::Standing;
 use crate::wire::update::UpdateRef;
@@ -20,6 +21,7 @@ impl Swim {
     /// Runs all timers that are due by `now`.
     pub fn handle_timeout(&mut self, now: Timestamp) {
         self.ping_stale_members(now);
+        self.send_announcements(now);
         self.advance_leave(now);
         self.advance_suspicions(now);
         while let Some(result) = self.probes(now).advance() {
@@ -50,9 +52,8 @@ impl Swim {
             }
             if self.syncs.due() <= now {
                 let peer = self.order.sample(&mut self.context.rng, 1).first().copied();
-                let is_slow = self.prober.is_slow();
                 self.syncs
-                    .start_scheduled(now, &mut self.context, &self.view, is_slow, peer);
+                    .start_scheduled(now, &mut self.context, &self.view, peer);
             }
         }
         self.finish(now);
@@ -92,6 +93,10 @@ impl Swim {
             && self.takeovers.receive(sender, notice)
         {
             self.context.push(SwimAction::TakenOver);
+        }
+        if let Some(message) = body.barrier() {
+            let from = self.view.members.member(sender).id().clone();
+            self.context.push(SwimAction::Barrier { from, message });
         }
         self.last_heard.record(now, sender);
         self.handle_standing(now, sender, body);
@@ -133,7 +138,8 @@ impl Swim {
         Ok(index)
     }
 
-    /// Returns the next update in the body, skipping any that this node already knows.
+    /// Returns the next update in the body, skipping any that this node already knows unless it is
+    /// an announcement or an offer.
     ///
     /// If a skipped update is also in this node's queue and the queue is long, receiving the update
     /// counts as one of its transmissions.
@@ -160,7 +166,9 @@ impl Swim {
                         }
                     };
                     let index = self.view.members.find(update.member_id());
-                    if !self.view.is_known(&update, index) {
+                    let is_marked =
+                        matches!(&update, UpdateRef::Record(it) if it.delivery != Delivery::Gossip);
+                    if is_marked || !self.view.is_known(&update, index) {
                         return Some(Ok(update));
                     }
                     index.map(|index| (index, update.version()))
@@ -171,7 +179,7 @@ impl Swim {
                 && is_long
                 && self.view.is_current_version(index, version)
             {
-                self.dissemination.queue.discount(index, 1);
+                self.dissemination.queue.discount(index);
             }
         }
     }
@@ -203,7 +211,10 @@ impl Swim {
         body: &GossipBody<'_>,
     ) {
         self.prober.last_received_at = now;
-        let is_live = self.view.members.version(from).state.is_live();
+        let state = self.view.members.version(from).state;
+        let is_live = state.is_live();
+        let has_other_view =
+            matches!(body.message, GossipMessage::Ping { view, .. } if view != self.view.hash());
         let own_generation = self.view.local.member().record().generation;
         let requester = |nonce| Requester {
             member: from,
@@ -211,6 +222,7 @@ impl Swim {
             nonce,
             channel,
             wants_standing: body.standing.is_some(),
+            has_other_view,
         };
         match body.message {
             GossipMessage::Ping { probe, .. } => {
@@ -233,7 +245,9 @@ impl Swim {
             // Tell a dead sender that it's considered dead, so that it can refute. If the message
             // is plain gossip, wait until the next tick. Otherwise, two members that consider each
             // other dead would bounce replies back and forth forever.
-            GossipMessage::Gossip if !is_live => self.messages().notify_on_next_tick(from),
+            GossipMessage::Gossip if state == MemberState::Dead => {
+                self.messages().notify_on_next_tick(from);
+            }
             GossipMessage::Nack { .. } | GossipMessage::PingReq { .. } if !is_live => {
                 self.messages().send(from, &GossipMessage::Gossip);
             }

@@ -6,6 +6,7 @@
 //! | [`datagram`] | datagram headers and authentication tags |
 //! | [`message`] | datagram bodies: one message plus piggybacked updates |
 //! | [`update`] | zero-copy records and accusations |
+//! | [`barrier`], [`delivery`], [`standing`], [`takeover`] | optional updates, which older releases skip |
 //! | [`sync`] | the entries that members exchange when comparing views |
 //! | [`hash`] | hashes that every node must compute identically |
 //!
@@ -15,8 +16,10 @@
 //!
 //! See `docs/reference/protocol.md` for the full specification and the rules for changing it.
 
+pub mod barrier;
 pub mod codec;
 pub mod datagram;
+pub mod delivery;
 pub mod hash;
 pub mod message;
 pub mod standing;

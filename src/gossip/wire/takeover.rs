@@ -9,7 +9,7 @@
 //! | 1 | the length of the rest |
 //! | 8 | the notice's id |
 
-use super::update::unknown_update_len;
+use super::update::find_optional_update;
 
 const KIND: u8 = 5;
 
@@ -25,14 +25,9 @@ impl TakeoverNotice {
     }
 
     /// Finds a notice among the optional updates that follow a message.
-    pub(super) fn decode(mut bytes: &[u8]) -> Option<Self> {
-        loop {
-            let (update, rest) = bytes.split_at(unknown_update_len(bytes)?);
-            if let [KIND, _, id @ ..] = update {
-                return id.first_chunk().copied().map(Self);
-            }
-            bytes = rest;
-        }
+    pub(super) fn decode(updates: &[u8]) -> Option<Self> {
+        let id = find_optional_update(updates, KIND)?;
+        id.first_chunk().copied().map(Self)
     }
 }
 
@@ -40,6 +35,7 @@ impl TakeoverNotice {
 mod tests {
     use super::*;
     use crate::wire::standing::Standing;
+    use crate::wire::update::unknown_update_len;
 
     #[test]
     fn notice_round_trips_and_can_be_skipped() {

@@ -1,12 +1,15 @@
 //! Fetches what a member's record only refers to, which is its identity or its metadata.
 //!
-//! A node first asks whoever sent it the record, so content spreads along the same path as the
-//! gossip. After a miss, it alternates between a random connected member and the sender.
+//! If the record was announced, every member needs the content at the same time, so a node waits
+//! until a connected member offers it. Otherwise, it first asks whoever sent it the record, so that
+//! content spreads along the same path as the gossip. After a miss, it alternates between a random
+//! connected member and the sender.
 //!
 //! In a large cluster the sender is seldom connected, and dialing it would cost every member a TLS
 //! handshake per update. A node therefore polls its existing connections instead, and each round of
-//! polling doubles the number of members that hold the content. It only dials if the record came
-//! straight from its owner, if it has no connections, or after [`POLLS_MAX`] misses.
+//! polling doubles the number of members that hold the content. It only dials if the owner itself
+//! gossiped the record, if it has no connections or one has fallen silent, or after [`POLLS_MAX`]
+//! misses.
 //!
 //! ```text
 //! start ──> Sender ── not connected ──> AnyConnected ── there is none ──> Dial
@@ -31,9 +34,10 @@ use crate::requests::{RequestId, RequestOwner};
 use crate::wire::frame::Request;
 use phalanx_common::Timestamp;
 use phalanx_gossip::member::MemberId;
+use phalanx_gossip::wire::delivery::Delivery;
 
 /// Delay before the first retry. It grows slowly while we're still polling.
-pub(crate) const RETRY_DELAY: Duration = Duration::from_millis(50);
+const RETRY_DELAY: Duration = Duration::from_millis(50);
 const RETRY_DELAY_MAX: Duration = Duration::from_secs(10);
 /// Number of misses after which we start dialing and backing off exponentially.
 const POLLS_MAX: u32 = 12;
@@ -82,6 +86,8 @@ struct Fetch<T> {
     stage: Stage,
     /// Who last sent us the record. Cleared if that member stops answering.
     sender: Option<MemberId>,
+    /// Whether `sender` sent the record to every member, all of which would otherwise dial it.
+    is_announced: bool,
     misses: u32,
     /// Until this time, we only ask a sender. A connected one may yet turn up.
     poll_at: Timestamp,
@@ -120,42 +126,51 @@ impl<T> Fetch<T> {
 
 // The table.
 impl<T: Wanted> Fetcher<T> {
-    /// Starts a fetch after `delay`, replacing any earlier fetch for `owner`.
-    pub(crate) fn start(
-        &mut self,
-        now: Timestamp,
-        owner: &MemberId,
-        wanted: T,
-        sender: Option<MemberId>,
-        delay: Duration,
-    ) {
+    /// Starts a fetch, replacing any earlier one for `owner`. Follow this with
+    /// [`Self::add_sender`].
+    pub(crate) fn start(&mut self, now: Timestamp, owner: &MemberId, wanted: T) {
         self.remove(owner);
-        let stage = match &sender {
-            Some(sender) if delay.is_zero() => Stage::Sender(sender.clone()),
-            _ => Stage::Waiting(now + delay),
-        };
         let fetch = Fetch {
             wanted,
-            stage: stage.clone(),
-            sender,
+            stage: Stage::Waiting(now),
+            sender: None,
+            is_announced: false,
             misses: 0,
             poll_at: now + RETRY_DELAY,
         };
         self.by_owner.insert(owner.clone(), fetch);
-        self.set_stage(owner, stage);
+        self.set_stage(owner, Stage::Waiting(now));
     }
 
-    /// Notes that `sender` has also sent us the record. It's asked next, unless it's merely repeating
-    /// itself and would otherwise take every turn.
-    pub(crate) fn add_sender(&mut self, owner: &MemberId, sender: MemberId) {
-        if let Some(fetch) = self.by_owner.get_mut(owner)
-            && fetch.sender.replace(sender.clone()).as_ref() != Some(&sender)
-            && !matches!(
-                fetch.stage,
-                Stage::Dial(_) | Stage::Requested(_) | Stage::Delivered
-            )
-        {
-            self.set_stage(owner, Stage::Sender(sender));
+    /// Notes that `sender` has sent us the record.
+    ///
+    /// After an announcement, a fetch that has nobody else to ask waits until `offer_deadline` for an
+    /// offer. Any other sender is asked next, unless it's merely repeating itself and would
+    /// otherwise take every turn.
+    pub(crate) fn add_sender(
+        &mut self,
+        owner: &MemberId,
+        sender: MemberId,
+        delivery: Delivery,
+        offer_deadline: Timestamp,
+    ) {
+        let Some(fetch) = self.by_owner.get_mut(owner) else {
+            return;
+        };
+        let is_announced = delivery == Delivery::Announcement;
+        if is_announced && fetch.sender.is_some() {
+            return;
+        }
+        let is_repeat = fetch.sender.replace(sender.clone()).as_ref() == Some(&sender);
+        let was_announced = std::mem::replace(&mut fetch.is_announced, is_announced);
+        match fetch.stage {
+            Stage::Dial(_) | Stage::Requested(_) | Stage::Delivered => {}
+            _ if is_announced => {
+                fetch.poll_at = offer_deadline;
+                self.set_stage(owner, Stage::Waiting(offer_deadline));
+            }
+            _ if is_repeat && !was_announced => {}
+            _ => self.set_stage(owner, Stage::Sender(sender)),
         }
     }
 
@@ -265,7 +280,11 @@ impl<T: Wanted> Fetcher<T> {
             };
             let at = context.now + jitter.apply((RETRY_DELAY * factor).min(RETRY_DELAY_MAX));
             fetch.poll_at = at;
-            self.set_stage(owner, Stage::Waiting(at));
+            // After a partition, most connections could be dead, and each would take a stall timeout
+            // to rule out. The sender has just been heard from.
+            let is_polling = fetch.misses < POLLS_MAX;
+            let sender = (fetch.sender.clone()).filter(|_| silent.is_some() && is_polling);
+            self.set_stage(owner, sender.map_or(Stage::Waiting(at), Stage::Dial));
         }
         owners
     }
@@ -351,9 +370,13 @@ impl<T: Wanted> Fetcher<T> {
             return self.ask(context, stage, sender);
         }
         for owner in self.owners_to_vec(stage) {
-            let poll_at = self.by_owner[&owner].poll_at;
-            // Nothing can spread until those who heard from the owner itself have fetched it.
-            let stage = if is_responsive && owner == *sender {
+            let Fetch {
+                poll_at,
+                is_announced,
+                ..
+            } = self.by_owner[&owner];
+            // Gossiped content can't spread until those who heard from the owner have fetched it.
+            let stage = if is_responsive && owner == *sender && !is_announced {
                 Stage::Dial(owner.clone())
             } else if context.now < poll_at {
                 Stage::Waiting(poll_at)

@@ -51,9 +51,15 @@ impl Fixture {
     }
 
     fn start(&mut self, owner: &str, item: u64, sender: &str) {
-        let (now, sender) = (self.node.context.now, Some(id(sender)));
+        let now = self.node.context.now;
+        self.fetcher.start(now, &id(owner), Item(item));
+        self.receive(owner, sender, Delivery::Gossip);
+    }
+
+    fn receive(&mut self, owner: &str, sender: &str, delivery: Delivery) {
+        let deadline = self.node.context.offer_deadline();
         self.fetcher
-            .start(now, &id(owner), Item(item), sender, Duration::ZERO);
+            .add_sender(&id(owner), id(sender), delivery, deadline);
     }
 
     /// Sends the requests that are due, and describes each by its peer and items.
@@ -90,6 +96,18 @@ impl Fixture {
     fn send_after_delay(&mut self) -> Vec<String> {
         self.node.context.now = self.fetcher.next_timeout().expect("a fetch should wait");
         self.send_now()
+    }
+
+    /// Leaves the request in flight unanswered until it is reported as delayed.
+    fn fall_silent(&mut self) {
+        let context = &mut self.node.context;
+        context.now += STALL_TIMEOUT;
+        context.requests_mut().handle_timeout();
+        let Some(RequestEvent::Delayed(request)) = context.requests.poll() else {
+            panic!("the request should be delayed");
+        };
+        self.fetcher
+            .handle_miss(context, request.id, &request.peer, MissCause::Delayed);
     }
 
     /// Answers every request with an empty reply.
@@ -146,8 +164,41 @@ fn connected_sender_ends_the_wait() {
     let mut fixture = Fixture::new(&["a", "b"], &["far"]);
     fixture.start("x", 1, "far");
     assert!(fixture.send_now().is_empty());
-    fixture.fetcher.add_sender(&id("x"), id("b"));
+    fixture.receive("x", "b", Delivery::Gossip);
     assert_eq!(fixture.send_now(), ["b [1]"]);
+}
+
+#[test]
+fn announced_content_waits_for_an_offer() {
+    for offerer in ["a", "owner"] {
+        let mut fixture = Fixture::new(&["a", "owner"], &[]);
+        fixture.fetcher.start(NOW, &id("owner"), Item(1));
+        fixture.receive("owner", "owner", Delivery::Announcement);
+        assert!(fixture.send_now().is_empty());
+        fixture.receive("owner", offerer, Delivery::Offer);
+        assert_eq!(fixture.send_now(), [format!("{offerer} [1]")]);
+    }
+}
+
+#[test]
+fn announcer_is_not_dialed_for_lack_of_an_offer() {
+    let mut fixture = Fixture::new(&["a"], &["far"]);
+    fixture.fetcher.start(NOW, &id("far"), Item(1));
+    fixture.receive("far", "far", Delivery::Announcement);
+    for _ in 0..POLLS_MAX {
+        assert_eq!(fixture.send_after_delay(), ["a [1]"]);
+        fixture.miss();
+    }
+}
+
+#[test]
+fn silent_connection_makes_node_dial_the_sender() {
+    let mut fixture = Fixture::new(&["a"], &["far"]);
+    fixture.start("x", 1, "far");
+    assert!(fixture.send_now().is_empty());
+    assert_eq!(fixture.send_after_delay(), ["a [1]"]);
+    fixture.fall_silent();
+    assert!(fixture.send_now().contains(&"dial far".to_owned()));
 }
 
 #[test]
@@ -157,7 +208,7 @@ fn sender_cannot_take_every_turn() {
     let mut sent = fixture.send_now();
     for _ in 1..POLLS_MAX {
         fixture.miss();
-        fixture.fetcher.add_sender(&id("x"), id("a"));
+        fixture.receive("x", "a", Delivery::Gossip);
         assert!(fixture.send_now().is_empty());
         sent.extend(fixture.send_after_delay());
     }
@@ -238,16 +289,8 @@ fn joiner_turns_from_a_silent_contact_point() {
         assert_eq!(fixture.send(&joins), ["a [1]"]);
         fixture.start("y", 2, "a");
 
-        let context = &mut fixture.node.context;
-        context.now = NOW + STALL_TIMEOUT;
-        context.requests_mut().handle_timeout();
-        let Some(RequestEvent::Delayed(request)) = context.requests.poll() else {
-            panic!("the request should be delayed");
-        };
-        fixture
-            .fetcher
-            .handle_miss(context, request.id, &request.peer, MissCause::Delayed);
-        context.now = fixture.fetcher.next_timeout().unwrap();
+        fixture.fall_silent();
+        fixture.node.context.now = fixture.fetcher.next_timeout().unwrap();
         assert_eq!(fixture.send(&joins), expected);
     }
 }

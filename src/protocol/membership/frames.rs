@@ -109,11 +109,7 @@ impl Membership {
                 metadata,
                 is_draining,
             } => {
-                let update = if is_draining {
-                    PropagationBarrier::Draining(metadata)
-                } else {
-                    PropagationBarrier::Metadata(metadata)
-                };
+                let update = PropagationBarrier::new(metadata, is_draining);
                 let generation = Generation::new(generation);
                 let has_update =
                     update.has_arrived(&context.swim, &self.metadata, from, generation);

@@ -1,8 +1,7 @@
 //! Announces that this node is leaving, retrying until enough members have acknowledged it.
 //!
 //! The announcement is a ping with this node's `left` record piggybacked on it, so an ack confirms
-//! that the record arrived. In a small cluster, every member is pinged. In a larger cluster, only a
-//! sample is pinged and the remaining members just receive the record.
+//! that the record arrived. Only a sample of members is pinged, and the rest just receive the record.
 //!
 //! Members that don't ack are retried, for a total of [`LEAVE_ATTEMPTS_MAX`] attempts. Every second
 //! attempt goes over a connection, since a node that has only just started may not have discovered

@@ -1,6 +1,6 @@
-//! Spreads updates through the cluster using piggybacked gossip, push-pull syncs and leave
-//! announcements.
+//! Spreads updates through the cluster using announcements, piggybacked gossip and push-pull syncs.
 
+pub(super) mod announcements;
 pub(super) mod dissemination;
 pub(super) mod leave;
 pub(super) mod queue;

@@ -86,10 +86,10 @@ impl UpdateQueue {
         self.insert(0, update);
     }
 
-    /// Retires the update about a member `transmissions` sooner, since it has spread by other means.
-    pub(crate) fn discount(&mut self, about: MemberIndex, transmissions: u32) {
+    /// Retires the update about a member one transmission sooner, since others are sending it too.
+    pub(crate) fn discount(&mut self, about: MemberIndex) {
         if let Some(newest) = self.newest.get_mut(slot_of(about)) {
-            newest.saved = newest.saved.saturating_add(transmissions);
+            newest.saved = newest.saved.saturating_add(1);
         }
     }
 
@@ -426,11 +426,11 @@ mod tests {
     fn received_duplicates_count_as_transmissions() {
         let mut queue = UpdateQueue::default();
         push(&mut queue, 1, b"old");
-        queue.discount(MemberIndex(1), 1);
+        queue.discount(MemberIndex(1));
         push(&mut queue, 1, b"a");
         for _ in 0..4 {
-            queue.discount(MemberIndex(1), 1);
-            queue.discount(MemberIndex(2), 1);
+            queue.discount(MemberIndex(1));
+            queue.discount(MemberIndex(2));
         }
         let sent = (0..9).take_while(|_| !take(&mut queue, budget(1, 9)).is_empty());
         assert_eq!(

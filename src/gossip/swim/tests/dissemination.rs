@@ -65,21 +65,6 @@ fn gossip_stops_at_retransmit_limit() {
     assert_eq!(times_sent(&mut swim), [6, 6, 6]);
 }
 
-#[test]
-fn forwarded_record_is_gossiped_half_as_often() {
-    let mut swim = swim_with_members(SwimConfig::lan(), &records(3));
-    swim.forward_records(&[id("m1")], &[id("m0")]);
-    assert_eq!(times_sent(&mut swim), [6, 1 + 3, 6]);
-}
-
-#[test]
-fn stale_record_is_not_forwarded() {
-    let mut swim = swim_with_members(SwimConfig::lan(), &records(3));
-    swim.withhold(&id("m1"));
-    swim.forward_records(&[id("m1")], &[id("m0")]);
-    assert!(sends(&drain(&mut swim)).is_empty());
-}
-
 /// Runs until the queue is empty, and returns how often each member's record was sent.
 fn times_sent(swim: &mut Swim) -> Vec<u32> {
     let actions = run_until(swim, START + Duration::from_secs(9));

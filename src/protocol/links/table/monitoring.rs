@@ -1,10 +1,10 @@
 //! Keeps idle connections open to detect when a member's process exits.
 //!
-//! A node dials members until it has [`MONITORED_MAX`] connections, counting incoming ones. Joins,
-//! requests and incoming dials can take it past that target. If it ends up with more than
-//! [`IDLE_MAX`] connections, it closes idle ones until it is back at that limit. The disconnected
-//! peer may then dial another member, which will probably have room thanks to the gap between the
-//! two limits. As a result, a quiet cluster settles on a stable set of connections.
+//! A node dials members until it has 64 connections, counting incoming ones. Joins, requests and
+//! incoming dials can take it past that target. If it ends up with more than 70 connections, it
+//! closes idle ones until it is back at that limit. The disconnected peer may then dial another
+//! member, which will probably have room thanks to the gap between the two limits. As a result, a
+//! quiet cluster settles on a stable set of connections.
 //!
 //! Each pair of members shares a single connection, plus a spare in clusters of up to
 //! [`SPARE_MEMBERS_MAX`] members.
@@ -15,12 +15,25 @@ use crate::links::LinkClosure;
 use phalanx_gossip::member::MemberId;
 use phalanx_gossip::swim::{Member, Swim};
 
-/// Target number of members to keep an idle connection to.
-const MONITORED_MAX: usize = 64;
-/// Maximum number of idle connections to keep. This must exceed [`MONITORED_MAX`]. Otherwise, each
-/// dial would force its target to close another connection, and the disconnected peer would then
-/// dial again.
-const IDLE_MAX: usize = 70;
+/// How many idle connections a node keeps.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct IdleLimits {
+    /// The number of members to keep a connection to.
+    target: usize,
+    /// The most connections to keep. This must exceed `target`. Otherwise, each dial would force
+    /// the listener to close another connection, and the disconnected peer would then dial again.
+    max: usize,
+}
+
+impl Default for IdleLimits {
+    fn default() -> Self {
+        Self {
+            target: 64,
+            max: 70,
+        }
+    }
+}
+
 /// Clusters up to this size keep a spare connection between each pair of members.
 ///
 /// If a process hangs and is then killed, its kernel resets any connections with unread data, and a
@@ -37,7 +50,7 @@ impl LinksMut<'_> {
         let member = self.swim.member(id.as_str());
         let uses_udp = |member: &Member| self.options.local.udp && member.record().udp;
         let is_needed = match self.table.member_links(id).count() {
-            0 => live_len <= MONITORED_MAX || self.table.has_room_for(id),
+            0 => live_len <= self.table.idle_limits.target || self.table.has_room_for(id),
             1 => live_len <= SPARE_MEMBERS_MAX && member.is_some_and(uses_udp),
             _ => false,
         };
@@ -97,8 +110,8 @@ impl LinksMut<'_> {
     /// Returns the least recently used connection if we have too many. Connections standing in for
     /// UDP are exempt, since the next probe would only redial them.
     fn over_limit(&self) -> Option<LinkId> {
-        let swim = self.swim;
-        if swim.view().live_len() <= IDLE_MAX || self.table.members().count() <= IDLE_MAX {
+        let (swim, max) = (self.swim, self.table.idle_limits.max);
+        if swim.view().live_len() <= max || self.table.members().count() <= max {
             return None;
         }
         let gets_datagrams = |member| swim.exchanges_datagrams(member);
@@ -108,7 +121,7 @@ impl LinksMut<'_> {
             .filter(|(_, peer)| swim.member(peer.as_str()).is_some_and(gets_datagrams))
             .map(|(link, _)| link)
             .collect();
-        if links.len() <= IDLE_MAX {
+        if links.len() <= max {
             return None;
         }
         self.table.least_needed(links)
@@ -120,16 +133,22 @@ impl LinkTable {
         // A member that closed our last connection is probably at its limit, and would have to
         // close another connection to make room for us.
         let has_closed_link = self.history.get(id).is_some_and(|it| it.has_closed_link);
-        if has_closed_link && self.members().count() >= MONITORED_MAX / 2 {
-            return false;
-        }
-        self.members().count() < MONITORED_MAX
+        let target = self.idle_limits.target;
+        self.members().count() < if has_closed_link { target / 2 } else { target }
     }
 
     /// Returns whether the connections cover a fair sample of a cluster that is too large for them to
     /// cover it all. A further dial would then only displace another connection.
     pub(crate) fn is_sample(&self, swim: &Swim) -> bool {
-        swim.view().live_len() > MONITORED_MAX && self.members().count() >= MONITORED_MAX / 2
+        let target = self.idle_limits.target;
+        swim.view().live_len() > target && self.members().count() >= target / 2
+    }
+
+    /// Lowers the limits, so that a test's small cluster is only partly connected.
+    #[cfg(any(test, feature = "fault-injection"))]
+    pub(crate) const fn limit_idle_connections(&mut self, target: usize) {
+        let max = target + 1;
+        self.idle_limits = IdleLimits { target, max };
     }
 }
 
@@ -144,9 +163,9 @@ mod tests {
         let id = |name: &str| MemberId::new(name).unwrap();
         let mut table = LinkTable::default();
         table.update_history(&id("full"), |history| history.has_closed_link = true);
-        for open in 0..=MONITORED_MAX {
-            assert_eq!(table.has_room_for(&id("full")), open < MONITORED_MAX / 2);
-            assert_eq!(table.has_room_for(&id("other")), open < MONITORED_MAX);
+        for open in 0..=64 {
+            assert_eq!(table.has_room_for(&id("full")), open < 32);
+            assert_eq!(table.has_room_for(&id("other")), open < 64);
             let link = LinkId::dialed(open as u64);
             table.open_member(NOW, link, &id(&open.to_string()), Generation::new(1));
         }

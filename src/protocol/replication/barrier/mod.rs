@@ -10,7 +10,8 @@
 //!  |<-- confirmed, with the live members that B knows ------|  yes
 //! ```
 //!
-//! The poll has no effect on B, which receives the update through gossip as usual.
+//! Polls travel in datagrams where they can, as the `datagrams` module describes, and as requests
+//! otherwise. Either way, a poll about a drain also delivers the draining record.
 //!
 //! Joiners complicate this, since a joiner may have copied B's view just before the update arrived.
 //! B therefore withholds its confirmation while any joiner has received B's view but isn't a member
@@ -18,7 +19,11 @@
 //! every member that B listed, which ensures that A polls those members too. Any view B sends after
 //! confirming will already contain the update.
 
+mod datagrams;
+
 use std::collections::BTreeMap;
+
+pub(crate) use datagrams::{BarrierPoll, DatagramPolls};
 
 use super::metadata::MetadataStore;
 use crate::context::MembershipContext;
@@ -42,12 +47,28 @@ pub enum PropagationBarrier {
 }
 
 impl PropagationBarrier {
-    pub(crate) const fn to_request(self, generation: Generation) -> Request {
-        let (Self::Metadata(metadata) | Self::Draining(metadata)) = self;
+    pub(crate) const fn new(metadata: u64, is_draining: bool) -> Self {
+        if is_draining {
+            Self::Draining(metadata)
+        } else {
+            Self::Metadata(metadata)
+        }
+    }
+
+    /// The inverse of [`Self::new`].
+    const fn to_parts(self) -> (u64, bool) {
+        match self {
+            Self::Metadata(version) => (version, false),
+            Self::Draining(version) => (version, true),
+        }
+    }
+
+    const fn to_request(self, generation: Generation) -> Request {
+        let (metadata, is_draining) = self.to_parts();
         Request::Barrier {
             generation: generation.get(),
             metadata,
-            is_draining: matches!(self, Self::Draining(_)),
+            is_draining,
         }
     }
 
@@ -82,8 +103,7 @@ pub(crate) fn reply(
 ) {
     let has_messages = context.links.message_links(from).next().is_some();
     let members = if is_confirmed {
-        let entry = |member: &Member| (member.id_hash(), member.record().generation.get());
-        context.live().map(entry).collect()
+        context.live().map(list_entry).collect()
     } else {
         Vec::new()
     };
@@ -95,8 +115,16 @@ pub(crate) fn reply(
     context.reply_with_list(reply_to, members, |_| ENTRY_LEN_MAX, part);
 }
 
+/// Returns how a reply lists a member.
+fn list_entry(member: &Member) -> (u64, u64) {
+    (member.id_hash(), member.generation().get())
+}
+
 /// Returns whether we know every member listed in a reply, and will therefore poll them too.
 pub(crate) fn knows_all(swim: &Swim, members: &[(u64, u64)]) -> bool {
+    if members.is_empty() {
+        return true;
+    }
     let known: BTreeMap<_, _> = std::iter::once(swim.local())
         .chain(swim.members())
         .map(|member| (member.id_hash(), member))

@@ -1,0 +1,173 @@
+//! Spreads a change without gossip, by telling every member once.
+//!
+//! Gossip sends each member about 18 copies of a record, and every copy wakes the member up. While
+//! changes are rare, a record therefore spreads like this instead:
+//!
+//! 1. Its owner, or a joiner's contact point, sends every member an *announcement*. Whoever gets
+//!    one doesn't gossip the record.
+//! 2. Once a member holds the identity and metadata that the record names, it *offers* the record
+//!    to a few connected members, which can fetch those without a handshake.
+//! 3. A member that missed the announcement hears of the record through an offer, or in the ack to
+//!    its next probe, and gossips it as usual. So does the announcer.
+//!
+//! A [busy](Swim::is_busy) node neither announces nor offers. It gossips, which packs many records
+//! into each datagram.
+
+use std::sync::Arc;
+
+use super::index::MemberIndex;
+use super::spread::announcements::CHANGES_MAX;
+use super::{Member, Swim, SwimAction};
+use crate::member::{Lifecycle, MemberId};
+use crate::wire::barrier::{BarrierMessage, JOINERS_MAX};
+use crate::wire::delivery::Delivery;
+use crate::wire::update::RecordRef;
+use phalanx_common::Timestamp;
+
+impl Swim {
+    /// Acts on how a member's current record arrived, and ignores any other record.
+    ///
+    /// This happens by itself unless the record had to wait for its identity. `is_new` says whether
+    /// this copy was the one that changed the view.
+    pub fn handle_delivery(
+        &mut self,
+        now: Timestamp,
+        from: &str,
+        record: &RecordRef<'_>,
+        is_new: bool,
+    ) {
+        let (delivery, has_metadata) = (record.delivery, record.metadata.digest.is_some());
+        if delivery == Delivery::Gossip && !has_metadata {
+            return;
+        }
+        let members = &self.view.members;
+        let Some(index) = members.find_by_encoding(record.id.as_bytes(), record.encoded) else {
+            return;
+        };
+        let member = members.member(index);
+        let id = member.id().clone();
+        // Otherwise, the queue holds an accusation or a forget request rather than the record.
+        let is_undisputed = member.version() == record.version() && !members.is_forgetting(index);
+        if has_metadata && let Some(from) = members.id_of(from) {
+            let id = id.clone();
+            self.context
+                .push(SwimAction::MetadataSender { id, from, delivery });
+        }
+        if !self.is_busy(now) {
+            if delivery == Delivery::Announcement && is_undisputed {
+                self.dissemination.queue.remove(index);
+            }
+            if delivery != Delivery::Gossip && is_new {
+                self.context.push(SwimAction::Offer(id));
+            }
+        }
+        if delivery == Delivery::Announcement {
+            self.remember_announcement(now, index, record.lifecycle);
+        }
+    }
+
+    /// Offers the current records of `ids` to `recipients`, and to the members that have just
+    /// joined through this node, since the announcer may not have known them.
+    pub fn offer(&mut self, ids: &[MemberId], recipients: &[MemberId]) {
+        let members = &self.view.members;
+        let index_of = |id: &MemberId| {
+            let is_local = id == self.view.local.id();
+            let local = is_local.then_some(MemberIndex::LOCAL);
+            local.or_else(|| members.find(id.as_str()))
+        };
+        let offers: Vec<(_, Arc<[u8]>)> = (ids.iter().filter_map(index_of))
+            .filter_map(|it| Some((it, Delivery::Offer.mark(self.view.shareable(it)?).into())))
+            .collect();
+        let recipients = recipients.iter().filter_map(|it| members.find(it.as_str()));
+        let joiners = self.dissemination.announcements.joiners.members();
+        let mut recipients: Vec<_> = recipients.chain(joiners).collect();
+        recipients.retain(|it| members.version(*it).state.is_live());
+        recipients.sort_unstable();
+        recipients.dedup();
+        for to in recipients {
+            let others = offers.iter().filter(|(about, _)| *about != to);
+            let others: Vec<_> = others.map(|(_, offer)| Arc::clone(offer)).collect();
+            self.messages().send_records(to, &others);
+        }
+    }
+
+    /// Sends a member a barrier's poll or reply in a datagram. A poll about a drain also announces
+    /// it, in case the member missed the first announcement.
+    pub fn send_barrier(&mut self, to: &MemberId, message: &BarrierMessage) {
+        if let Some(to) = self.view.members.find(to.as_str()) {
+            self.messages().send_barrier(to, message);
+        }
+    }
+
+    /// Returns whether a member can be sent announcements and barrier polls without a connection.
+    #[must_use]
+    pub fn can_announce_to(&self, member: &Member) -> bool {
+        member.record().accepts_announcements && self.view.exchanges_datagrams(member)
+    }
+
+    /// Returns the live members that have joined through this node in the last few seconds, or
+    /// `None` if there were too many to remember.
+    #[must_use]
+    pub fn recent_joiners(&self) -> Option<impl Iterator<Item = &Member>> {
+        let joiners = &self.dissemination.announcements.joiners;
+        let members = joiners.members().map(|it| self.view.members.member(it));
+        (joiners.len() < JOINERS_MAX).then(|| members.filter(|it| it.state().is_live()))
+    }
+
+    /// Announces this node's record or a joiner's, unless this node is busy or no member would get
+    /// it. Returns whether it did.
+    pub(super) fn announce(&mut self, now: Timestamp, about: MemberIndex) -> bool {
+        if self.is_busy(now) {
+            return false;
+        }
+        let others = self.view.members.live().filter(|(to, _)| *to != about);
+        let recipients = others.filter(|(_, member)| self.can_announce_to(member));
+        let recipients: Vec<_> = recipients.map(|(to, _)| to).collect();
+        if recipients.is_empty() {
+            return false;
+        }
+        let member = self.view.member(about);
+        let (id, lifecycle) = (member.id().clone(), member.record().lifecycle);
+        let update = Delivery::Announcement.mark(member.encoded()).into();
+        let announcements = &mut self.dissemination.announcements;
+        announcements.enqueue(recipients.into_iter(), &update);
+        self.send_announcements(now);
+        self.remember_announcement(now, about, lifecycle);
+        self.context.push(SwimAction::Offer(id));
+        true
+    }
+
+    pub(super) fn send_announcements(&mut self, now: Timestamp) {
+        for (to, update) in self.dissemination.announcements.next_burst(now) {
+            self.messages().broadcast(&[to], &update);
+        }
+    }
+
+    /// Sends a joiner the records that were announced while it was joining. The view that it was
+    /// given may be older than those, and nobody is gossiping them.
+    pub(super) fn catch_up_joiner(&mut self, now: Timestamp, joiner: MemberIndex) {
+        self.dissemination.announcements.expire(now);
+        let records: Vec<_> = self.messages().announced_records(joiner).cloned().collect();
+        self.messages().send_records(joiner, &records);
+        let joiners = &mut self.dissemination.announcements.joiners;
+        joiners.push(now, &self.context.config, joiner);
+    }
+
+    fn remember_announcement(&mut self, now: Timestamp, about: MemberIndex, lifecycle: Lifecycle) {
+        let announced = &mut self.dissemination.announcements.announced;
+        // A drain, its repeats and the leave that follows amount to one change.
+        if lifecycle != Lifecycle::Active {
+            announced.retain(|index| index != about);
+        }
+        announced.push(now, &self.context.config, about);
+    }
+
+    /// Returns whether this node is slow, or has so many changes to spread that batching them costs
+    /// less than sending each on its own.
+    fn is_busy(&mut self, now: Timestamp) -> bool {
+        let announcements = &mut self.dissemination.announcements;
+        announcements.expire(now);
+        let changes = announcements.announced.len() + self.dissemination.queue.len();
+        changes >= CHANGES_MAX || self.prober.is_slow()
+    }
+}
