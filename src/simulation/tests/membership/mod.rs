@@ -4,6 +4,7 @@
 mod byzantine;
 mod cert_expiry;
 mod cert_renewal;
+mod change_cost;
 mod flapping;
 mod idle_connections;
 mod impostor;

@@ -68,6 +68,7 @@ fn base() -> Setup {
         has_join_token: false,
         has_client_auth: false,
         has_two_releases: false,
+        idle_connections: None,
         imitated_bug: None,
     }
 }

@@ -71,6 +71,9 @@ pub(super) struct Setup {
     /// Whether each node randomly runs either the current or the next release when it starts.
     /// The next release can only be imitated in plaintext clusters without a join token.
     pub(super) has_two_releases: bool,
+    /// How many idle connections each node keeps, if the cluster is to be only partly connected, as
+    /// a large one is.
+    pub(super) idle_connections: Option<usize>,
     /// Never drawn. Tests set this to show that a check can fail.
     pub(super) imitated_bug: Option<Bug>,
 }
@@ -119,6 +122,19 @@ pub(super) enum Activity {
 
 impl Setup {
     pub(super) fn draw(seed: u64) -> Self {
+        // Favour small clusters, since a run's cost is quadratic in the number of members.
+        Self::draw_among(seed, &[3, 3, 3, 4, 4, 5, 5, 5, 5, 6, 7, 9, 12])
+    }
+
+    /// Draws a dozen members, each of which is connected to only a few of the others.
+    pub(super) fn draw_partly_connected(seed: u64) -> Self {
+        Self {
+            idle_connections: Some(pick(&mut SimRng::new(seed, "connections"), &[3, 4, 6])),
+            ..Self::draw_among(seed, &[12])
+        }
+    }
+
+    fn draw_among(seed: u64, sizes: &[u32]) -> Self {
         let rng = &mut SimRng::new(seed, "setup");
         let transport = pick(rng, &[Transport::Tcp, Transport::Quic]);
         let securities = [
@@ -130,8 +146,7 @@ impl Setup {
             Transport::Quic => pick(rng, &securities[..2]),
             _ => pick(rng, &securities),
         };
-        // Favour small clusters, since a run's cost is quadratic in the number of members.
-        let members = pick(rng, &[3, 3, 3, 4, 4, 5, 5, 5, 5, 6, 7, 9, 12]);
+        let members = pick(rng, sizes);
         let voters_max = members.min(VOTERS_MAX as u32);
         let some_voters = 1 + rng.below(voters_max as usize) as u32;
         let mut workload = subset(
@@ -181,6 +196,7 @@ impl Setup {
             has_join_token: SimRng::new(seed, "join token").below(3) == 0,
             has_client_auth: SimRng::new(seed, "client auth").below(3) == 0,
             has_two_releases: rng.below(2) == 0,
+            idle_connections: None,
             imitated_bug: None,
         };
         setup.addresses = AddressFaults::draw(seed, members, setup.has_names);
