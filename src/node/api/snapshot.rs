@@ -119,7 +119,7 @@ impl NodeSnapshot {
         let is_revoked = tls
             .as_ref()
             .is_some_and(|it| it.check_not_revoked().is_err());
-        let own = tls.map(|tls| (shared.id.clone(), Validity::of(&tls)));
+        let own = tls.map(|tls| (shared.id.clone(), Validity::at(&tls, shared.clock.wall())));
         let mut contact_failures = shared.contact_failures.lock().clone();
         for (refusal, _) in &mut contact_failures.refusals {
             shared.deduce_detail(refusal);
