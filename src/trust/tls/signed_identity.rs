@@ -12,6 +12,8 @@
 //! This follows the layout of TLS handshake signatures (RFC 8446 §4.4.3) with a different context
 //! string, so neither kind of signature can be passed off as the other.
 
+use std::time::Duration;
+
 use rustls::SignatureScheme;
 use rustls::pki_types::CertificateDer;
 use thiserror::Error;
@@ -104,7 +106,8 @@ pub(crate) fn verify_signed(
     claims: &PeerClaims<'_>,
     now: Timestamp,
 ) -> Result<VerifiedIdentitySignature, VerifyError> {
-    let VerifiedLeaf { leaf, peer } = verify(truststore, chain, PeerRole::Server, claims, now)?;
+    let verify_at = |time| verify(truststore, chain, PeerRole::Server, claims, time);
+    let VerifiedLeaf { leaf, mut peer } = verify_at(now)?;
     let scheme = SignatureScheme::from(signature.scheme);
     let message = signed_message(fields);
     let parts: [&[u8]; 4] = [
@@ -121,6 +124,13 @@ pub(crate) fn verify_signed(
                 subject: leaf.subject().to_string(),
             })
     })?;
+    // The verdict stands until its path expires, so it has to cover any renewed CA that isn't valid
+    // yet but will have taken over by then.
+    while peer.path_not_after() < peer.not_after()
+        && let Ok(later) = verify_at(peer.path_not_after() + Duration::from_secs(1))
+    {
+        peer.extend_to(&later.peer);
+    }
     let rules = truststore.identity();
     let is_bound = |id| rules.binds_id(peer.names(), id);
     Ok(VerifiedIdentitySignature {

@@ -16,7 +16,7 @@ use phalanx_common::Timestamp;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct VerifiedPeer(Arc<VerifiedPeerInner>);
 
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 struct VerifiedPeerInner {
     leaf: Fingerprint,
     key: Fingerprint,
@@ -76,6 +76,13 @@ impl VerifiedPeer {
                 is_pinned: anchor.certificate().der() == leaf.der(),
             },
         }))
+    }
+
+    /// Takes over the dates of the path that will be valid once this one has expired.
+    pub(crate) fn extend_to(&mut self, later: &Self) {
+        let inner = Arc::make_mut(&mut self.0);
+        inner.path_not_after = later.0.path_not_after;
+        inner.renew_by = later.0.renew_by;
     }
 
     /// Returns the SHA-256 fingerprint of the peer's certificate.

@@ -1,8 +1,10 @@
 //! Tests renewing intermediate CAs, and CA rotations that stall or meet a slow or busy node.
 
 use std::fs;
+use std::ops::Range;
 use std::time::Duration;
 
+use phalanx::diagnosis::ProblemCode;
 use phalanx::testing::wait_converged;
 use phalanx::{HandlerError, Node, Request};
 use phalanx_node::AdminHandle;
@@ -19,8 +21,12 @@ node_tests!(Simulated, [tls]: slow_host_drops_old_ca_promptly,
     revoked_certificate_is_replaced_despite_objections,
     last_node_can_end_overlap_late,
     untrusted_chain_waits_for_members,
-    expired_upper_ca_counts_once_a_member_refuses_it,
-    expired_upper_ca_is_harmless_below_a_listed_one,
+    expired_ca_in_presented_chain_is_unhealthy,
+    expired_root_counts_between_different_intermediates,
+    expired_root_counts_once_a_member_refuses_it,
+    expired_root_is_harmless_below_a_listed_ca,
+    staged_intermediate_takes_over,
+    late_staged_intermediate_ends_the_outage,
     frequent_reloads_do_not_keep_old_ca,
     invalid_files_do_not_keep_old_ca,
     changing_files_do_not_keep_old_ca_or_delay_revocation,
@@ -104,15 +110,26 @@ async fn slow_host_drops_old_ca_promptly(mut fixture: NodeFixture) {
 
 const SHORT_LIFETIME: Duration = Duration::from_secs(8);
 
-/// Returns a short-lived certificate for `root.intermediate(name)`, followed by the root.
-fn expiring_intermediate(fixture: &NodeFixture, root: &TestCa, name: &str) -> String {
+/// Returns the parameters and key of the CA called `name`, valid for a period that counts from now.
+fn ca_params(
+    fixture: &NodeFixture,
+    name: &str,
+    valid: Range<Duration>,
+) -> (CertificateParams, KeyPair) {
     let now = Duration::from_secs(fixture.runtime("2").wall_clock().as_secs());
     let mut params = CertificateParams::default();
     params.distinguished_name.push(DnType::CommonName, name);
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-    params.not_after = date_time_ymd(1970, 1, 1) + now + SHORT_LIFETIME;
+    params.not_before = date_time_ymd(1970, 1, 1) + now + valid.start;
+    params.not_after = date_time_ymd(1970, 1, 1) + now + valid.end;
     let key = TestCertificate::self_signed(name.as_bytes()).key;
-    root.sign(&params, &KeyPair::from_pem(&key).unwrap()).chain
+    (params, KeyPair::from_pem(&key).unwrap())
+}
+
+/// Returns a short-lived certificate for `root.intermediate(name)`, followed by the root.
+fn expiring_intermediate(fixture: &NodeFixture, root: &TestCa, name: &str) -> String {
+    let (params, key) = ca_params(fixture, name, Duration::ZERO..SHORT_LIFETIME);
+    root.sign(&params, &key).chain
 }
 
 /// Two members below different intermediates. Member 2's intermediate expires in a few seconds.
@@ -194,28 +211,100 @@ async fn renewed_intermediate_replaces_expired_one(fixture: NodeFixture) {
     assert_requests_arrive(&pair.one, &pair.two).await;
 }
 
-/// Starts two members, and waits until the CA above member 2's issuing CA has expired.
-async fn outlive_upper_ca(fixture: &NodeFixture, lists_issuing_ca: bool) -> (Node, Node) {
+/// Starts a pair whose second member also lists a renewal that becomes valid after `delay`.
+async fn stage_intermediate(fixture: &NodeFixture, delay: Duration) -> (Node, Node) {
     let root = TestCa::new("root");
-    let issuing = root.intermediate("policy").intermediate("issuing");
-    let cas = issuing.pem() + &expiring_intermediate(fixture, &root, "policy");
-    let listed = if lists_issuing_ca { &cas } else { &root.pem() };
-    install(fixture, "1", &root.issue("node-1"), listed);
-    install(fixture, "2", &issuing.issue("node-2"), &cas);
-    let pair = start_installed(fixture).await;
+    let [east, west] = ["east", "west"].map(|name| root.intermediate(name));
+    let (params, key) = ca_params(fixture, "west", delay..Duration::from_hours(10_000));
+    let cas = root.sign(&params, &key).leaf + &expiring_intermediate(fixture, &root, "west");
+    install(
+        fixture,
+        "1",
+        &east.issue("node-1"),
+        &(east.pem() + &root.pem()),
+    );
+    install(fixture, "2", &west.issue("node-2"), &cas);
+    start_installed(fixture).await
+}
+
+async fn staged_intermediate_takes_over(fixture: NodeFixture) {
+    let (one, two) = stage_intermediate(&fixture, SHORT_LIFETIME / 2).await;
+    for _ in 0..4 {
+        for node in [&one, &two] {
+            assert_eq!(node.diagnosis().problems, []);
+        }
+        assert_requests_arrive(&one, &two).await;
+        sleep(SHORT_LIFETIME / 2).await;
+    }
+}
+
+/// The old intermediate expires a while before its renewal becomes valid.
+async fn late_staged_intermediate_ends_the_outage(fixture: NodeFixture) {
+    let (one, two) = stage_intermediate(&fixture, SHORT_LIFETIME * 3).await;
     sleep(SHORT_LIFETIME * 2).await;
+    assert_reports_own_expiry(&two);
+    sleep(SHORT_LIFETIME * 2).await;
+    assert!(two.is_ready());
+    assert_requests_arrive(&one, &two).await;
+    assert_eq!(one.diagnosis().problems, []);
+}
+
+#[track_caller]
+fn assert_reports_own_expiry(node: &Node) {
+    assert!(AdminHandle::new(node).is_certificate_expired() && !node.is_ready());
+    let problems = node.diagnosis().problems;
+    assert_eq!(problems[0].code, ProblemCode::CertificateExpired);
+}
+
+/// Starts two members with the given issuing CAs, and waits until the CAs `above` have expired.
+async fn outlive(fixture: &NodeFixture, issuers: [&TestCa; 2], above: &str) -> (Node, Node) {
+    for (name, ca) in ["1", "2"].into_iter().zip(issuers) {
+        install(fixture, name, &ca.issue(name), &(ca.pem() + above));
+    }
+    let pair = start_installed(fixture).await;
+    sleep(SHORT_LIFETIME + Duration::from_secs(1)).await;
     pair
 }
 
-async fn expired_upper_ca_counts_once_a_member_refuses_it(fixture: NodeFixture) {
-    let (_one, two) = outlive_upper_ca(&fixture, false).await;
-    until(|| AdminHandle::new(&two).is_certificate_expired()).await;
+/// Returns a short-lived certificate for `TestCa::new("root")`.
+fn expiring_root(fixture: &NodeFixture) -> String {
+    let (params, key) = ca_params(fixture, "root", Duration::ZERO..SHORT_LIFETIME);
+    params.self_signed(&key).unwrap().pem()
 }
 
-async fn expired_upper_ca_is_harmless_below_a_listed_one(fixture: NodeFixture) {
-    let (one, two) = outlive_upper_ca(&fixture, true).await;
+async fn expired_ca_in_presented_chain_is_unhealthy(fixture: NodeFixture) {
+    let root = TestCa::new("root");
+    let [east, west] = ["east", "west"].map(|name| root.intermediate("policy").intermediate(name));
+    let policy = expiring_intermediate(&fixture, &root, "policy");
+    let (one, two) = outlive(&fixture, [&east, &west], &policy).await;
+    assert_reports_own_expiry(&one);
+    assert_reports_own_expiry(&two);
+}
+
+async fn expired_root_counts_between_different_intermediates(fixture: NodeFixture) {
+    let [east, west] = ["east", "west"].map(|name| TestCa::new("root").intermediate(name));
+    let (one, two) = outlive(&fixture, [&east, &west], &expiring_root(&fixture)).await;
+    assert_reports_own_expiry(&one);
+    assert_reports_own_expiry(&two);
+}
+
+/// Only member 2 depends on the root that expires.
+async fn expired_root_counts_once_a_member_refuses_it(fixture: NodeFixture) {
+    let (other, west) = (
+        TestCa::new("other"),
+        TestCa::new("root").intermediate("west"),
+    );
+    let roots = other.pem() + &expiring_root(&fixture);
+    let (one, two) = outlive(&fixture, [&other, &west], &roots).await;
+    until(|| AdminHandle::new(&two).is_certificate_expired()).await;
+    assert!(one.is_ready());
+}
+
+async fn expired_root_is_harmless_below_a_listed_ca(fixture: NodeFixture) {
+    let issuing = TestCa::new("root").intermediate("issuing");
+    let (one, two) = outlive(&fixture, [&issuing; 2], &expiring_root(&fixture)).await;
     assert_requests_arrive(&one, &two).await;
-    assert!(!AdminHandle::new(&two).is_certificate_expired());
+    assert!(one.is_ready() && two.is_ready());
 }
 
 /// Member 2 keeps its certificate, but its intermediate moves to a root that member 1 lacks.
