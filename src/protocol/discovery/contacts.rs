@@ -56,6 +56,11 @@ impl Contacts {
         self.rows.iter()
     }
 
+    /// Returns the number of distinct contact points.
+    pub(super) fn len(&self) -> usize {
+        self.rows.len()
+    }
+
     pub(super) fn points(&self) -> &[ContactPoint] {
         &self.points
     }

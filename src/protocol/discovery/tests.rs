@@ -1,6 +1,6 @@
 //! Tests for bootstrapping, with scripted lookups and dials.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -23,11 +23,11 @@ struct Search {
     bootstrap: Bootstrap,
     contacts: Contacts,
     table: AddressTable,
-    rng: Pcg64,
     /// What each name resolves to. The lookup of a missing name never returns.
     dns: BTreeMap<ContactPoint, Vec<SocketAddr>>,
     members: Vec<SocketAddr>,
     verdicts: Vec<Verdict>,
+    lookups: usize,
 }
 
 impl Search {
@@ -45,10 +45,10 @@ impl Search {
             bootstrap: Bootstrap::new(NOW, addr(1), &mut rng),
             contacts,
             table: AddressTable::default(),
-            rng,
             dns: names.into_iter().zip(addrs).collect(),
             members: Vec::new(),
             verdicts: Vec::new(),
+            lookups: 0,
         }
     }
 
@@ -61,11 +61,10 @@ impl Search {
                 bootstrap,
                 contacts,
                 table,
-                rng,
                 ..
             } = self;
             let is_member = |addr| self.members.contains(&addr);
-            match bootstrap.poll(*now, contacts, table, rng, is_member) {
+            match bootstrap.poll(*now, contacts, table, is_member) {
                 Some(BootstrapStep::Resolve(points)) => {
                     points.iter().for_each(|it| self.resolve(it))
                 }
@@ -83,12 +82,17 @@ impl Search {
     }
 
     fn resolve(&mut self, point: &ContactPoint) {
+        self.lookups += 1;
         let Some(addrs) = self.dns.get(point) else {
             return;
         };
         let contact = self.contacts.get_mut(point).unwrap();
         self.bootstrap
             .handle_resolved(self.now, &mut self.table, contact, addrs);
+    }
+
+    fn failures(&self) -> BTreeMap<SocketAddr, ContactFailure> {
+        self.bootstrap.failures(&self.contacts, &self.table)
     }
 
     fn progress(&mut self, addr: SocketAddr, stage: Stage) {
@@ -235,17 +239,17 @@ fn failures_are_visible_before_round_ends() {
     let effect = RefusalEffect::Permanent;
     search.run(Duration::ZERO, &[refused(2, effect)]);
     let mut expected = BTreeMap::from([(addr(2), ContactFailure::Refused(refusal(2), effect))]);
-    assert_eq!(*search.bootstrap.failures(), expected);
+    assert_eq!(search.failures(), expected);
 
     search.poll_after(SECOND);
     expected.insert(addr(3), ContactFailure::Unreachable);
-    assert_eq!(*search.bootstrap.failures(), expected);
+    assert_eq!(search.failures(), expected);
     assert_eq!(search.verdicts, []);
 
     search.answer(addr(3), ContactOutcome::Done);
     search.poll();
     expected.remove(&addr(3));
-    assert_eq!(*search.bootstrap.failures(), expected);
+    assert_eq!(search.failures(), expected);
 }
 
 #[test]
@@ -267,7 +271,7 @@ fn own_dual_stack_name_is_not_a_failure() {
             .map(|port| (*port, ContactOutcome::Unreachable))
             .collect();
         assert_eq!(search.end(&outcomes), Some(Verdict::Unreachable));
-        assert_eq!(search.bootstrap.failures().len(), failures, "{ports:?}");
+        assert_eq!(search.failures().len(), failures, "{ports:?}");
     }
 }
 
@@ -321,6 +325,31 @@ fn long_list_starts_with_one_dial() {
     let mut search = Search::start(&[&ports]);
     let counts = [0, 1, 1, 1, 1, 1, 1, 1].map(|seconds| search.poll_after(SECOND * seconds).len());
     assert_eq!(counts, [1, 2, 4, 8, 16, 32, 1, 0]);
+}
+
+#[test]
+fn long_list_is_retried_at_a_steady_pace() {
+    let ports: Vec<_> = (2..1_002).collect();
+    let outcomes: Vec<_> = ports
+        .iter()
+        .map(|it| (*it, ContactOutcome::Unreachable))
+        .collect();
+    for points in [ports.chunks(1).collect(), vec![&ports[..]]] {
+        let mut search = Search::start(&points);
+        assert_eq!(search.run(Duration::ZERO, &outcomes).len(), ports.len());
+        assert_eq!(search.verdicts, [Verdict::Unreachable]);
+        search.run(SECOND * 2, &outcomes);
+
+        search.lookups = 0;
+        let mut retried = BTreeSet::new();
+        for _ in 0..20 {
+            let dials = search.run(SECOND * 2, &outcomes);
+            assert!((32..=64).contains(&dials.len()), "{} dials", dials.len());
+            retried.extend(dials.iter().map(|it| it.0));
+        }
+        assert!(search.lookups <= 20 * 64, "{} lookups", search.lookups);
+        assert_eq!((retried.len(), search.failures().len()), (1_000, 1_000));
+    }
 }
 
 #[test]
@@ -453,7 +482,7 @@ fn refusal_outlasts_one_failed_lookup() {
     assert!(search.verdicts.iter().all(|it| *it == Verdict::Refused));
     search.run(SECOND * 5, &outcomes);
     assert_eq!(search.verdicts.last(), Some(&Verdict::Unreachable));
-    assert!(search.bootstrap.failures().is_empty());
+    assert!(search.failures().is_empty());
 }
 
 #[test]

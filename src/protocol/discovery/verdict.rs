@@ -85,15 +85,18 @@ fn distinct_contacts(
         _ => *addr,
     };
     let mut distinct: Vec<BTreeSet<_>> = Vec::new();
+    let mut seen = BTreeSet::new();
     for (_, contact) in contacts.iter() {
         let mut merged: BTreeSet<_> = contact.listed().iter().map(canonical).collect();
-        distinct.retain_mut(|other| {
-            let is_distinct = other.is_disjoint(&merged);
-            if !is_distinct {
-                merged.append(other);
-            }
-            is_distinct
-        });
+        let shared: Vec<_> = merged
+            .iter()
+            .copied()
+            .filter(|it| !seen.insert(*it))
+            .collect();
+        for addr in shared {
+            let others = distinct.extract_if(.., |other| other.contains(&addr));
+            merged.extend(others.flatten());
+        }
         distinct.push(merged);
     }
     distinct
