@@ -5,18 +5,23 @@
 //! therefore checks that the peer is from its own cluster.
 //!
 //! Clusters are identified by a [`ClusterOrigin`], which the first contact point creates when it
-//! accepts its first joiner. Members include the origin in every hello and sync, and when two
-//! different origins meet, the older one wins.
+//! accepts its first joiner. Members include the origin in every hello and sync.
+//!
+//! The origin belongs to the brokers, since a gateway may fail over from one cluster to another.
+//! When two origins meet, a broker's wins over a gateway's, and otherwise the older one wins.
 
 use std::net::SocketAddr;
 use std::time::Duration;
+
+use rand::seq::IteratorRandom;
 
 use crate::context::MembershipContext;
 use crate::identities::MemberCertificates;
 use crate::interface::{Event, PeerInfo};
 use crate::wire::origin::{ClusterInfo, ClusterOrigin};
 use phalanx_common::Timestamp;
-use phalanx_gossip::member::{MemberId, Role};
+use phalanx_gossip::member::{MemberId, MemberState, Role};
+use phalanx_gossip::swim::Member;
 
 /// Two origins are treated as the same cluster if they were created less than this far apart, and
 /// the newer origin is younger than [`FORMATION_WINDOW`].
@@ -107,20 +112,28 @@ impl ClusterOriginTracker {
         self.origin.get_or_insert(theirs);
     }
 
-    /// Handles an origin seen in a sync or join, keeping the older one and reporting any merge of
-    /// two clusters. For joins, `contact` is the contact point's address.
+    /// Handles the origin that `member` sent in a sync or join, and reports any merge of two
+    /// clusters. For joins, `contact` is the contact point's address.
     pub(crate) fn observe_cluster(
         &mut self,
         context: &mut MembershipContext,
+        member: &MemberId,
         theirs: ClusterOrigin,
         contact: Option<SocketAddr>,
     ) {
-        let ours = self.origin.unwrap_or(theirs);
+        let ours = *self.origin.get_or_insert(theirs);
+        if ours == theirs {
+            return;
+        }
         let older = ours.min(theirs);
-        if self.origin != Some(older) {
-            self.origin = Some(older);
-        } else if contact.is_none() {
-            // The other member will adopt our origin in the next sync.
+        let kept = match (is_broker(context.swim.local()), is_gateway(context, member)) {
+            (false, false) => theirs,
+            (_, true) if has_live_broker(context) => ours,
+            _ => older,
+        };
+        self.origin = Some(kept);
+        if kept == ours && contact.is_none() {
+            // The other member will adopt our origin in a later sync.
             return;
         }
         let now = context.now;
@@ -137,6 +150,43 @@ impl ClusterOriginTracker {
                 contact,
             });
         }
+    }
+
+    /// Returns whom to sync with after `member` has sent a sync with the origin `theirs`.
+    ///
+    /// A gateway's origin isn't passed on, and scheduled syncs rarely pick a broker among many
+    /// gateways. Any disagreement with a gateway is therefore taken to a broker, which answers a
+    /// gateway with a sync of its own.
+    pub(crate) fn members_to_reconcile(
+        &self,
+        context: &mut MembershipContext,
+        member: &MemberId,
+        theirs: ClusterOrigin,
+    ) -> Vec<MemberId> {
+        if self.origin == Some(theirs) || !is_gateway(context, member) {
+            return Vec::new();
+        }
+        let brokers = context.swim.members().filter(|it| is_live_broker(it));
+        let broker = brokers.choose(&mut context.rng).map(Member::id);
+        let sender = is_broker(context.swim.local()).then_some(member);
+        let members = broker.into_iter().chain(sender);
+        members
+            .filter(|id| !context.should_defer_dial(id))
+            .cloned()
+            .collect()
+    }
+
+    /// Returns whether joining through `peer` would take this node to another cluster, now that all
+    /// the brokers of its own are gone.
+    pub(crate) fn is_failover(
+        &self,
+        context: &MembershipContext,
+        certificates: &MemberCertificates<'_>,
+        peer: &PeerInfo,
+    ) -> bool {
+        let cluster = self.classify_peer(certificates, peer, None);
+        let is_other = self.origin.is_some() && matches!(cluster, ClusterMatch::Other(_));
+        is_other && !has_live_broker(context)
     }
 
     /// Returns whether joining through a node with this origin would merge two clusters.
@@ -159,8 +209,7 @@ impl ClusterOriginTracker {
         let origins = self.origin.zip(peer.origin);
         let member = certificates.swim.member(peer.id.as_str());
         origins.is_some_and(|(ours, theirs)| formed_together(ours, theirs))
-            && member
-                .is_some_and(|member| member.role() == Role::Broker && member.addr() == peer.addr)
+            && member.is_some_and(|member| is_broker(member) && member.addr() == peer.addr)
             && certificates.is_member(peer)
     }
 
@@ -186,6 +235,37 @@ impl ClusterOriginTracker {
             },
         }
     }
+}
+
+/// Forgets the dead members after a failover that has led to brokers. Otherwise, a member that was
+/// only paused could refute its death, and link the two clusters without a join.
+pub(crate) fn forget_previous_cluster(context: &mut MembershipContext) {
+    if !has_live_broker(context) {
+        return;
+    }
+    let members = context.swim.members();
+    let dead = members.filter(|it| it.state() == MemberState::Dead);
+    for id in dead.map(|it| it.id().clone()).collect::<Vec<_>>() {
+        // This only fails for members that are live or unknown.
+        let _ = context.swim.forget(context.now, id.as_str());
+    }
+}
+
+fn is_broker(member: &Member) -> bool {
+    member.role() == Role::Broker
+}
+
+fn is_live_broker(member: &Member) -> bool {
+    is_broker(member) && member.state().is_live()
+}
+
+fn is_gateway(context: &MembershipContext, id: &MemberId) -> bool {
+    !context.swim.member(id.as_str()).is_some_and(is_broker)
+}
+
+/// Returns whether this node or another live member is a broker.
+fn has_live_broker(context: &MembershipContext) -> bool {
+    is_broker(context.swim.local()) || context.swim.members().any(is_live_broker)
 }
 
 /// Returns whether two origins identify separate clusters, rather than being a side effect of nodes

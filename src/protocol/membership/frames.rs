@@ -86,11 +86,14 @@ impl Membership {
                 context.reply(reply_to, Reply::Ack { view });
             }
             Request::Sync { view, origin } => {
-                self.cluster.observe_cluster(context, origin, None);
+                self.cluster.observe_cluster(context, from, origin, None);
                 context
                     .swim
                     .handle_contact(context.now, from.as_str(), generation);
                 sync::reply_to_sync(context, reply_to, view);
+                for member in self.cluster.members_to_reconcile(context, from, origin) {
+                    self.start_sync(&member);
+                }
             }
             Request::WantMembers(ids) => sync::reply_with_members(context, reply_to, &ids),
             Request::WantMetadata(wanted) => {

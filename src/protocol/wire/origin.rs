@@ -10,8 +10,8 @@ use phalanx_common::{Timestamp, UtcDateTime};
 /// Identifies a cluster by when it was formed.
 ///
 /// An origin consists of the formation time in milliseconds since the Unix epoch (8 bytes,
-/// big-endian), followed by 8 random bytes. When two clusters merge, they keep the lower origin,
-/// which belongs to the older cluster.
+/// big-endian), followed by 8 random bytes. Origins are therefore ordered by age, and two
+/// clusters whose brokers merge keep the lower one.
 ///
 /// Origins aren't secret and don't authenticate anything. An incorrect clock produces an incorrect
 /// date, but does no other harm.

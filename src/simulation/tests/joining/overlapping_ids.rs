@@ -12,6 +12,7 @@ use phalanx_common::RefusalCode::ClustersOverlap;
 use phalanx_common::RefusalHelp;
 use phalanx_gossip::member::Role;
 use phalanx_node::{AdminHandle, DEFAULT_PORT, Node, NodeBuilder};
+use phalanx_protocol::wire::origin::ClusterOrigin;
 use phalanx_test_support::seeds;
 
 const HOSTS: [u8; 8] = [1, 2, 3, 4, 5, 6, 7, 8];
@@ -55,7 +56,8 @@ impl Site {
     async fn brokers(&self, hosts: &[u8], contacts: &[u8]) -> TestResult<Vec<Node>> {
         let mut nodes = Vec::new();
         for (id, host) in hosts.iter().enumerate() {
-            nodes.push(self.node(*host, id, contacts).start().await?);
+            let start = self.node(*host, id, contacts).start();
+            nodes.push(self.network.spawn(host, start).await??);
             sleep(Duration::from_millis(self.network.random(5))).await;
         }
         sleep(secs(5)).await;
@@ -63,8 +65,12 @@ impl Site {
     }
 
     async fn gateway(&self, host: u8, contacts: &[u8]) -> TestResult<Node> {
-        let builder = self.node(host, "gateway", contacts).role(Role::Gateway);
-        let gateway = builder.start().await?;
+        self.gateway_as(host, "gateway", contacts).await
+    }
+
+    async fn gateway_as(&self, host: u8, id: &str, contacts: &[u8]) -> TestResult<Node> {
+        let builder = self.node(host, id, contacts).role(Role::Gateway);
+        let gateway = self.network.spawn(host, builder.start()).await??;
         sleep(secs(5)).await;
         Ok(gateway)
     }
@@ -72,6 +78,17 @@ impl Site {
     fn cut_off(&self, hosts: &[u8]) -> RuleId {
         let rest: Vec<_> = HOSTS.into_iter().filter(|it| !hosts.contains(it)).collect();
         self.network.partition(&[hosts, &rest])
+    }
+
+    /// Cuts the links between two sets of hosts, and no others.
+    fn cut_between(&self, ones: &[u8], others: &[u8]) -> Vec<RuleId> {
+        let pairs = ones
+            .iter()
+            .flat_map(|one| others.iter().map(move |other| (one, other)));
+        let links = pairs.flat_map(|(one, other)| [(one, other), (other, one)]);
+        links
+            .map(|(from, to)| self.network.cut_one_way(from, to))
+            .collect()
     }
 
     async fn expect_merge(&self, nodes: impl IntoIterator<Item = &Node>) {
@@ -90,6 +107,10 @@ impl Site {
             .filter(|it| it.contains(ClustersOverlap.as_str()));
         lines.map(str::to_owned).collect()
     }
+}
+
+fn origin(node: &Node) -> Option<ClusterOrigin> {
+    AdminHandle::new(node).snapshot().cluster.origin
 }
 
 /// Returns whether `text` names a duplicate id, both of its addresses and the remedy.
@@ -115,6 +136,91 @@ fn gateway_listing_both_clusters_stops_no_broker() {
         for broker in old.iter().chain(&new) {
             assert_eq!(broker.diagnosis().problems, []);
         }
+        Ok(())
+    });
+}
+
+/// Only the gateways lose the older cluster, and the link heals as soon as they have moved.
+#[test]
+fn gateway_failover_stops_no_broker() {
+    for hosts in [&[7][..], &[7, 8]] {
+        with_and_without_tls(async |site| {
+            let old = site.brokers(OLD, OLD).await?;
+            let mut gateways = Vec::new();
+            for host in hosts {
+                gateways.push(site.gateway_as(*host, &format!("g{host}"), OLD).await?);
+            }
+            let new = site.brokers(NEW, NEW).await?;
+            gateways[0].set_contact_points(addrs(&[1, 4])).await?;
+            sleep(RETRY_TIME).await;
+            let origins = [origin(&old[0]), origin(&new[0])];
+
+            let cuts = site.cut_between(OLD, hosts);
+            site.expect_merge(new.iter().chain(&gateways)).await;
+            cuts.into_iter().for_each(|it| site.network.remove_rule(it));
+            sleep(MERGE_TIMEOUT).await;
+            assert!(is_whole(&old) && is_whole(&new));
+            assert!(old.iter().all(|it| origin(it) == origins[0]));
+            let mut moved = new.iter().chain(&gateways);
+            assert!(moved.all(|it| origin(it) == origins[1]));
+            Ok(())
+        });
+    }
+}
+
+/// The brokers keep dialing each other, so they would meet if the gateway gave them one origin.
+#[test]
+fn gateway_failover_keeps_two_releases_apart() {
+    with_and_without_tls(async |site| {
+        let old = site.brokers(OLD, OLD).await?;
+        let gateway = site.gateway(7, OLD).await?;
+        let new = site.brokers(NEW, NEW).await?;
+        for node in old.iter().chain(&new).chain([&gateway]) {
+            node.set_contact_points(addrs(&[OLD, NEW].concat())).await?;
+        }
+        site.cut_between(OLD, &[7]);
+        site.expect_merge(new.iter().chain([&gateway])).await;
+        sleep(MERGE_TIMEOUT).await;
+        assert!(is_whole(&old) && is_whole(&new));
+        Ok(())
+    });
+}
+
+/// Paused brokers wake up believing that the gateway is still theirs. A single broker has no origin
+/// until it meets the gateway, and one whose id is free could return without joining.
+#[test]
+fn gateway_failover_stops_no_paused_broker() {
+    for (old_hosts, new_hosts) in [(OLD, NEW), (OLD, &NEW[..2]), (&OLD[..1], &NEW[..1])] {
+        with_and_without_tls(async |site| {
+            let old = site.brokers(old_hosts, old_hosts).await?;
+            let gateway = site.gateway(7, old_hosts).await?;
+            let new = site.brokers(new_hosts, new_hosts).await?;
+            gateway.set_contact_points(addrs(&[1, 4])).await?;
+            old_hosts.iter().for_each(|it| site.network.pause(it));
+            site.expect_merge(new.iter().chain([&gateway])).await;
+            sleep(secs(3)).await;
+            old_hosts.iter().for_each(|it| site.network.resume(it));
+            sleep(RETRY_TIME).await;
+            assert!(is_whole(&old) && is_whole(&new), "{new_hosts:?}");
+            Ok(())
+        });
+    }
+}
+
+#[test]
+fn clusters_merged_by_gateway_agree_on_origin() {
+    with_and_without_tls(async |site| {
+        let mut nodes = site.brokers(&OLD[..2], OLD).await?;
+        for host in &NEW[..2] {
+            nodes.push(site.node(*host, host, NEW).start().await?);
+        }
+        let older = origin(&nodes[0]);
+        for (host, contacts) in [(3, &[1][..]), (6, &[4]), (7, &[4]), (8, &[1, 4])] {
+            nodes.push(site.gateway_as(host, &format!("g{host}"), contacts).await?);
+        }
+        site.expect_merge(&nodes).await;
+        sleep(2 * MERGE_TIMEOUT).await;
+        assert!(nodes.iter().all(|it| origin(it) == older));
         Ok(())
     });
 }
@@ -287,9 +393,26 @@ fn partition_heals_despite_replaced_brokers() {
         site.network.remove_rule(partition);
         site.expect_merge(new.iter().chain([&old[2], &gateway]))
             .await;
-        assert!(site.logged_refusals().is_empty());
         let remedy = old[0].stopped().await.remedy();
         assert!(remedy.is_some_and(|it| it.contains("clusterName")));
+        Ok(())
+    });
+}
+
+#[test]
+fn gateway_that_missed_a_move_is_not_refused() {
+    with_and_without_tls(async |site| {
+        let mut nodes = site.brokers(OLD, OLD).await?;
+        let gateway = site.gateway(7, OLD).await?;
+        sleep(RETRY_TIME).await;
+        site.network.pause(7);
+        nodes[0].leave(secs(2)).await;
+        nodes[0] = site.node(4, 0, OLD).start().await?;
+        site.expect_merge(&nodes).await;
+        site.network.resume(7);
+        gateway.set_contact_points(addrs(&[4])).await?;
+        site.expect_merge(nodes.iter().chain([&gateway])).await;
+        assert!(site.logged_refusals().is_empty());
         Ok(())
     });
 }
@@ -319,7 +442,6 @@ fn twins_meet_although_partition_preceded_first_sync() {
             nodes.push(site.node(*host, id, OLD).start().await?);
         }
         sleep(Duration::from_millis(200)).await;
-        let origin = |node| AdminHandle::new(node).snapshot().cluster.origin;
         let origins: Vec<_> = nodes.iter().map(origin).collect();
         let is_unique = |own| origins.iter().filter(|it| *it == own).count() == 1;
         let apart = origins.iter().position(is_unique);
