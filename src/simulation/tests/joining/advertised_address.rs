@@ -517,3 +517,58 @@ fn members_behind_published_ports_form_cluster() {
         Ok(())
     });
 }
+
+const IPV6: [&str; 2] = ["fd00::1", "fd00::2"];
+
+impl Site {
+    /// Gives both hosts an IPv6 address, and defines the name `both` to list all four addresses.
+    fn add_ipv6(&self) {
+        for (id, address) in NAMES.into_iter().zip(IPV6) {
+            self.network.add_address(id, ip(address));
+        }
+        let listed = Vec::from_iter(IPV6.into_iter().chain(PRIVATE).map(ip));
+        self.network.set_dns("both", Some(&listed));
+    }
+
+    async fn start_dual_stack(&self, id: &str, contact: &str) -> TestResult<Node> {
+        let builder = self.network.node(id);
+        let mut config = builder.bind(format!("[::]:{DEFAULT_PORT}")).config()?;
+        config.credentials.take_if(|_| !self.has_tls);
+        config.contact_points = vec![format!("{contact}:{DEFAULT_PORT}").parse()?];
+        Ok(NodeBuilder::from(config).start().await?)
+    }
+}
+
+#[test]
+fn dual_stack_node_keeps_its_address_family() {
+    for_each_site(async |site| {
+        site.add_ipv6();
+        let start = |id| site.start_dual_stack(id, "both");
+        let nodes = [start("n1").await?, start("n2").await?];
+        wait_until_whole(&nodes, PRIVATE).await?;
+        assert_stays_whole(&nodes, PRIVATE, secs(30)).await;
+
+        let generations = || nodes.each_ref().map(|it| it.local().generation());
+        let before = generations();
+        let partition = site.network.partition(&[&NAMES[..1], &NAMES[1..]]);
+        sleep(LONG_FAULT).await;
+        site.network.remove_rule(partition);
+        wait_until_whole(&nodes, PRIVATE).await?;
+        assert_stays_whole(&nodes, PRIVATE, secs(30)).await;
+        assert_eq!(generations(), before);
+        Ok(())
+    });
+}
+
+#[test]
+fn dual_stack_node_leaves_family_that_its_contact_cannot_reach() {
+    for_each_site(async |site| {
+        site.add_ipv6();
+        site.network.remove_address("n1", ip(PRIVATE[0]));
+        let start = |id| site.start_dual_stack(id, "both");
+        let nodes = [start("n1").await?, start("n2").await?];
+        sleep(RECOVERY_TIMEOUT).await;
+        assert_stays_whole(&nodes, IPV6, secs(30)).await;
+        Ok(())
+    });
+}
