@@ -18,8 +18,11 @@ impl Node {
     /// briefly, may go unnoticed, so **cached values also need a lifetime**. A tenure isn't a fencing
     /// token either, since each node counts for itself and two members can briefly own the same key.
     ///
-    /// After a cut-off, the result stays `None` for up to a few seconds more, while the members that
-    /// the node dropped in the meantime come back.
+    /// A node only serves from a complete view. After a pause, a cut-off or a wait to be connected
+    /// during which it met new members, the result stays `None` for about three seconds more while
+    /// the remaining members arrive. It is also `None` if the node has heard of a change but no
+    /// member has answered its requests for the details within `failure_timeout`, as happens when
+    /// TCP is blocked and UDP isn't.
     ///
     /// This is cheap enough to call for every request. Only the first call takes a lock, and the
     /// result is correct even if the node has yet to notice that its process was paused.
@@ -41,13 +44,24 @@ impl Node {
     #[doc(alias("cache", "invalidate", "stale"))]
     #[must_use]
     pub fn tenure(&self, key: impl AsRef<[u8]>) -> Option<u64> {
-        self.tenure_among(key, |_| true)
+        self.read_ownership(|it| {
+            let local = it.local.as_ref()?;
+            let returned = (it.departures).last_return(&it.view, local, key.as_ref(), |_| true)?;
+            // Neither term ever decreases, so the sum changes whenever one of them does.
+            Some(it.epoch + returned)
+        })?
     }
 
     /// Like [`Node::tenure`], for keys that are divided among the members that `keep` accepts.
     ///
-    /// `keep` must give the same answer for as long as a member runs, so filter on its role or on
-    /// metadata that it starts with and never changes.
+    /// `keep` may look at a member's id, role and metadata, and is also called with members' earlier
+    /// entries to find out whether the key has been away. Once a metadata key has had more than 16
+    /// values on a member, changes to its value are no longer tracked, so filter on a state rather
+    /// than on a measurement such as load.
+    ///
+    /// A node whose new metadata makes `keep` accept it should
+    /// [wait for the change to propagate](Node::wait_metadata_propagated) before serving, since the
+    /// previous owners go on serving its keys until then.
     ///
     /// # Examples
     ///
@@ -65,12 +79,13 @@ impl Node {
     pub fn tenure_among(
         &self,
         key: impl AsRef<[u8]>,
-        keep: impl FnMut(&LiveMember) -> bool,
+        mut keep: impl FnMut(&LiveMember) -> bool,
     ) -> Option<u64> {
         self.read_ownership(|it| {
-            let (departures, local) = (&it.departures, it.local.as_ref()?);
-            // Neither term ever decreases, so the sum changes whenever one of them does.
-            Some(it.epoch + departures.last_return(&it.view, local, key.as_ref(), keep)?)
+            let (departures, local, key) = (&it.departures, it.local.as_ref()?, key.as_ref());
+            let departed = departures.last_return(&it.view, local, key, &mut keep)?;
+            let changed = departures.last_return_by_metadata(local, key, keep);
+            Some(it.epoch + departed.max(changed.unwrap_or(0)))
         })?
     }
 

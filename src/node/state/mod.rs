@@ -6,6 +6,7 @@ pub(crate) mod command;
 pub(crate) mod connections;
 pub(crate) mod incidents;
 pub(crate) mod ownership;
+mod service;
 pub(crate) mod shared;
 pub(crate) mod status;
 pub(crate) mod suspension;

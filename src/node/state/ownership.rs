@@ -5,30 +5,30 @@
 //! node is back in it, which starts a new *epoch* for all keys. So does any break in this node's own
 //! service, since the members that took over may not live to report it.
 //!
-//! Nothing is tracked or sent until the application first asks. From then on, readers take no lock,
-//! and writers are serialised by the state machine's lock.
+//! Only the [`Service`] is tracked until the application first asks. From then on, readers take no
+//! lock, and writers are serialised by the state machine's lock.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
+use parking_lot::Mutex;
 
+use super::service::Service;
 use super::suspension::SuspensionDetector;
 use crate::runtime::clock::NodeClock;
 use phalanx_common::Timestamp;
 use phalanx_gossip::member::{Lifecycle, MemberId};
 use phalanx_gossip::swim::Member;
-use phalanx_gossip::wire::standing::Standing;
-use phalanx_protocol::{
-    Departures, Event, LiveMember, LiveView, Membership, MembershipOutput, Reachability,
-};
+use phalanx_protocol::{Departures, Event, LiveMember, LiveView, Membership, MembershipOutput};
 
 /// How far the wall clock may lag behind the driver's last reading before it counts as set back.
 const CLOCK_SLACK: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Default)]
 pub(crate) struct OwnershipPublisher {
+    service: Mutex<Service>,
     latest: OnceLock<ArcSwap<Ownership>>,
     /// The snapshot is valid between these wall-clock times, in milliseconds. Outside them, the
     /// node has been paused or suspended, or its clock was stepped, and the driver has yet to react.
@@ -46,21 +46,9 @@ pub(crate) struct Ownership {
     /// This node's entry in `view`, unless it is draining.
     pub(crate) local: Option<LiveMember>,
     pub(crate) departures: Arc<Departures>,
-    service: Service,
+    is_serving: bool,
     /// The last view in which this node was serving.
     served_view: Option<Arc<LiveView>>,
-}
-
-/// Whether the application may serve the keys that the view gives this node.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Service {
-    Active,
-    CutOff,
-    /// The node isn't ready, or can't tell whether it is connected.
-    Idle,
-    /// The node has reconnected, but still misses members. It probably dropped them while it was
-    /// cut off, so they get until this time to refute before it takes over their keys.
-    Reconnecting(Timestamp),
 }
 
 impl OwnershipPublisher {
@@ -73,15 +61,15 @@ impl OwnershipPublisher {
         now: Timestamp,
     ) {
         self.latest.get_or_init(|| {
-            let service = Service::Idle.next(core, now);
+            let is_serving = self.update_service(core, now);
             self.store_validity(core, suspension, now);
             ArcSwap::from_pointee(Ownership {
                 epoch: 0,
                 local: view.get(core.local().id()).cloned(),
-                served_view: (service == Service::Active).then(|| Arc::clone(&view)),
+                served_view: is_serving.then(|| Arc::clone(&view)),
                 view,
                 departures: Arc::default(),
-                service,
+                is_serving,
             })
         });
     }
@@ -94,15 +82,16 @@ impl OwnershipPublisher {
         view: &Arc<LiveView>,
         now: Timestamp,
     ) -> Vec<MemberId> {
+        let is_serving = self.update_service(core, now);
         let Some(latest) = self.latest.get() else {
             return Vec::new();
         };
         let previous = latest.load_full();
         let mut next = Ownership::clone(&previous);
         next.view = Arc::clone(view);
-        next.service = previous.service.next(core, now);
-        if next.is_serving() {
-            next.epoch += u64::from(!previous.is_serving());
+        next.is_serving = is_serving;
+        if is_serving {
+            next.epoch += u64::from(!previous.is_serving);
             next.served_view = Some(Arc::clone(view));
         }
         for output in core.pending_outputs() {
@@ -111,12 +100,22 @@ impl OwnershipPublisher {
                 Arc::make_mut(&mut next.departures).record(member, &previous.view);
             }
         }
+        if !Arc::ptr_eq(view, &previous.view) {
+            next.record_metadata(core, &previous.view);
+        }
         if next.is_same_as(&previous) {
             return Vec::new();
         }
         next.local = view.get(core.local().id()).cloned();
         latest.store(Arc::new(next));
         previous.members_to_notify(core, view)
+    }
+
+    /// Returns whether the node may serve after the latest input.
+    fn update_service(&self, core: &Membership, now: Timestamp) -> bool {
+        let mut service = self.service.lock();
+        *service = service.next(core, now);
+        *service == Service::Active
     }
 
     /// Keeps the snapshot valid until the driver's next wakeup is overdue by a pause. This must
@@ -160,17 +159,25 @@ impl OwnershipPublisher {
             return None;
         }
         let latest = self.latest.get()?.load();
-        latest.is_serving().then(|| read(&latest))
+        latest.is_serving.then(|| read(&latest))
     }
 }
 
 impl Ownership {
-    fn is_serving(&self) -> bool {
-        self.service == Service::Active
+    /// Records the entries of `previous` whose metadata the last input has changed.
+    fn record_metadata(&mut self, core: &Membership, previous: &LiveView) {
+        let changed = core.pending_outputs().filter_map(changed_member);
+        for id in changed.chain([core.local().id()]) {
+            if let (Some(old), Some(new)) = (previous.get(id), self.view.get(id))
+                && old.metadata() != new.metadata()
+            {
+                Arc::make_mut(&mut self.departures).record_metadata(old);
+            }
+        }
     }
 
     fn is_same_as(&self, other: &Self) -> bool {
-        (self.epoch, self.service) == (other.epoch, other.service)
+        (self.epoch, self.is_serving) == (other.epoch, other.is_serving)
             && Arc::ptr_eq(&self.view, &other.view)
             && Arc::ptr_eq(&self.departures, &other.departures)
     }
@@ -195,21 +202,6 @@ impl Ownership {
         ids.sort_unstable();
         ids.dedup();
         ids
-    }
-}
-
-impl Service {
-    fn next(self, core: &Membership, now: Timestamp) -> Self {
-        let is_missing_members = core.swim().standing() != Standing::Settled;
-        match (core.reachability(now), self) {
-            (Reachability::CutOff, _) => Self::CutOff,
-            (Reachability::Connected, Self::CutOff) if is_missing_members => {
-                Self::Reconnecting(now + core.swim().shortest_suspicion().unwrap_or_default())
-            }
-            (_, Self::Reconnecting(until)) if is_missing_members && now < until => self,
-            (Reachability::Connected, _) if core.discovery().is_ready() => Self::Active,
-            _ => Self::Idle,
-        }
     }
 }
 

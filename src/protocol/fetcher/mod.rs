@@ -78,6 +78,8 @@ pub(crate) struct Fetcher<T> {
     by_stage: BTreeMap<Stage, BTreeSet<MemberId>>,
     /// The fetches in [`Stage::Waiting`], which are kept out of `by_stage` as there may be many.
     waiting: BTreeSet<(Timestamp, MemberId)>,
+    /// The fetches that no member has replied to, even to say that it lacks the content.
+    unanswered: BTreeSet<(Timestamp, MemberId)>,
 }
 
 #[derive(Debug)]
@@ -89,6 +91,8 @@ struct Fetch<T> {
     /// Whether `sender` sent the record to every member, all of which would otherwise dial it.
     is_announced: bool,
     misses: u32,
+    /// The fetch's key in `unanswered`, which a restart keeps.
+    started_at: Timestamp,
     /// Until this time, we only ask a sender. A connected one may yet turn up.
     poll_at: Timestamp,
 }
@@ -113,6 +117,7 @@ impl<T> Default for Fetcher<T> {
             by_owner: BTreeMap::new(),
             by_stage: BTreeMap::new(),
             waiting: BTreeSet::new(),
+            unanswered: BTreeSet::new(),
         }
     }
 }
@@ -129,13 +134,16 @@ impl<T: Wanted> Fetcher<T> {
     /// Starts a fetch, replacing any earlier one for `owner`. Follow this with
     /// [`Self::add_sender`].
     pub(crate) fn start(&mut self, now: Timestamp, owner: &MemberId, wanted: T) {
+        let started_at = self.mark_answered(owner).unwrap_or(now);
         self.remove(owner);
+        self.unanswered.insert((started_at, owner.clone()));
         let fetch = Fetch {
             wanted,
             stage: Stage::Waiting(now),
             sender: None,
             is_announced: false,
             misses: 0,
+            started_at,
             poll_at: now + RETRY_DELAY,
         };
         self.by_owner.insert(owner.clone(), fetch);
@@ -178,10 +186,24 @@ impl<T: Wanted> Fetcher<T> {
     pub(crate) fn mark_delivered(&mut self, owner: &MemberId) -> bool {
         let is_new = self.by_owner[owner].stage != Stage::Delivered;
         self.set_stage(owner, Stage::Delivered);
+        self.mark_answered(owner);
         is_new
     }
 
+    /// Takes a fetch off the unanswered ones, and returns since when it was among them.
+    pub(crate) fn mark_answered(&mut self, owner: &MemberId) -> Option<Timestamp> {
+        let since = self.by_owner.get(owner)?.started_at;
+        let was_unanswered = self.unanswered.remove(&(since, owner.clone()));
+        was_unanswered.then_some(since)
+    }
+
+    /// Returns when the oldest fetch that no member has replied to began.
+    pub(crate) fn unanswered_since(&self) -> Option<Timestamp> {
+        self.unanswered.first().map(|(since, _)| *since)
+    }
+
     pub(crate) fn remove(&mut self, owner: &MemberId) -> Option<T> {
+        self.mark_answered(owner);
         let fetch = self.by_owner.remove(owner)?;
         self.unindex(owner, &fetch.stage);
         Some(fetch.wanted)
@@ -255,7 +277,11 @@ impl<T: Wanted> Fetcher<T> {
         cause: MissCause,
     ) -> Vec<MemberId> {
         let silent = (cause != MissCause::NotInReply).then_some(peer);
-        self.retry(context, &Stage::Requested(request), silent)
+        let owners = self.retry(context, &Stage::Requested(request), silent);
+        for owner in owners.iter().filter(|_| silent.is_none()) {
+            self.mark_answered(owner);
+        }
+        owners
     }
 
     /// Counts a miss for the fetches in `stage`, which share one jitter so that they stay batched.

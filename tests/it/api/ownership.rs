@@ -4,7 +4,9 @@ use std::error::Error;
 use std::time::Duration;
 
 use phalanx::members::Role;
-use phalanx::simulation::{Testbed, for_each_seed};
+use phalanx::simulation::{
+    FaultEffect, FaultRule, IpProtocol, Latency, RuleId, Testbed, for_each_seed,
+};
 use phalanx::{LiveMember, Node, NodeBuilder, Reachability};
 use phalanx_test_support::{quick_or_full, seeds};
 use tokio::time::{sleep, timeout};
@@ -325,6 +327,188 @@ fn reconnected_node_soon_serves_keys_of_lost_members() {
             let is_owner = live.owner([key]).unwrap().id() == nodes[0].id();
             assert_eq!(tenure.is_some(), is_owner);
         }
+        Ok(())
+    });
+}
+
+/// At the heal, the first member that a waiting worker meets connects it.
+#[test]
+fn late_joiner_serves_only_its_own_keys() {
+    for (asks_early, is_slow) in [(true, false), (true, true), (false, true)] {
+        for_each_seed(seeds(31..=36), async |network| {
+            network.define_dns_name("workers", Duration::ZERO, Duration::ZERO);
+            let start = |id: usize| {
+                let builder = network.node(id).role(Role::Gateway);
+                network.spawn(id, builder.contact_points_complete(true).start())
+            };
+            let mut nodes = Vec::new();
+            for id in 0..SIZE {
+                nodes.push(start(id).await??);
+            }
+            sleep(SETTLE).await;
+            let shares = Vec::from_iter(nodes.iter().map(tenures));
+            let partition = network.partition(&[&[0, 1, 2], &[3, 4]]);
+            for id in [3, 4] {
+                network.crash(id);
+                nodes[id] = start(id).await??;
+            }
+            sleep(SETTLE).await;
+            if asks_early {
+                assert!(nodes[3..].iter().all(|it| it.ownership_epoch().is_none()));
+            }
+            let epochs = || Vec::from_iter(nodes[..3].iter().map(Node::ownership_epoch));
+            let before = epochs();
+
+            if is_slow {
+                let latency = FaultEffect::Delay(Latency::constant(Duration::from_millis(40)));
+                network.add_rule(FaultRule::everywhere(Some(IpProtocol::Tcp), latency));
+            }
+            network.remove_rule(partition);
+            for _ in 0..3_000 {
+                sleep(Duration::from_millis(5)).await;
+                for (node, share) in nodes.iter().zip(&shares).skip(3) {
+                    if node.reachability() == Reachability::Connected {
+                        let mut foreign = (0..32).filter(|key| share[usize::from(*key)].is_none());
+                        assert_eq!(foreign.find(|key| node.tenure([*key]).is_some()), None);
+                    }
+                }
+            }
+            assert!(nodes.iter().all(|node| node.ownership_epoch().is_some()));
+            assert_eq!(epochs(), before);
+            Ok(())
+        });
+    }
+}
+
+#[test]
+fn ordinary_joiner_serves_as_soon_as_it_is_connected() {
+    for_each_seed(seeds(31..=33), async |network| {
+        let _nodes = fleet(&network).await?;
+        let joiner = network.node(SIZE).role(Role::Gateway).start().await?;
+        joiner.ready().await?;
+        let mut status = joiner.watch_reachability();
+        status.wait_for(|it| *it == Reachability::Connected).await?;
+        assert!(joiner.ownership_epoch().is_some());
+        Ok(())
+    });
+}
+
+/// Blocks TCP between the first member and the members below `end`.
+fn block_tcp(network: &Testbed, end: usize, effect: FaultEffect) -> Vec<RuleId> {
+    let links = (1..end).flat_map(|id| [(0, id), (id, 0)]);
+    let block = |(from, to)| network.add_link_rule(from, to, Some(IpProtocol::Tcp), effect);
+    links.map(block).collect()
+}
+
+#[test]
+fn node_without_tcp_stops_serving_once_it_misses_a_join() {
+    for effect in [FaultEffect::Reject, FaultEffect::Cut] {
+        for joiner_leaves in [false, true] {
+            for_each_seed(seeds(31..=32), async |network| {
+                let nodes = fleet(&network).await?;
+                let builder = network.node(SIZE).role(Role::Gateway);
+                let epochs = Vec::from_iter(nodes.iter().map(Node::ownership_epoch));
+                let rules = block_tcp(&network, SIZE + 1, effect);
+                sleep(SETTLE).await;
+                assert_eq!(nodes[0].ownership_epoch(), epochs[0], "it missed nothing");
+
+                let joiner = builder.start().await?;
+                nodes[1].wait_until(|live| live.len() > SIZE).await?;
+                sleep(Duration::from_secs(14)).await;
+                for _ in 0..90 {
+                    assert_eq!(nodes[0].ownership_epoch(), None);
+                    sleep(Duration::from_secs(1)).await;
+                }
+                if joiner_leaves {
+                    joiner.leave(SETTLE).await;
+                }
+                rules.into_iter().for_each(|rule| network.remove_rule(rule));
+                sleep(SETTLE).await;
+                assert!(nodes[0].ownership_epoch() > epochs[0]);
+                for (node, epoch) in nodes.iter().zip(epochs).skip(1) {
+                    assert_eq!(node.ownership_epoch(), epoch);
+                }
+                Ok(())
+            });
+        }
+    }
+}
+
+/// The other members can't fetch this node's metadata either, but the fault isn't theirs.
+#[test]
+fn only_node_without_tcp_stops_serving_over_missing_metadata() {
+    for effect in [FaultEffect::Reject, FaultEffect::Cut] {
+        for_each_seed(seeds(31..=32), async |network| {
+            let nodes = fleet(&network).await?;
+            let epochs = || Vec::from_iter(nodes[1..].iter().map(Node::ownership_epoch));
+            let before = epochs();
+            let rules = block_tcp(&network, SIZE, effect);
+            for load in 0..60 {
+                for node in &nodes[..2] {
+                    node.set_metadata("load", load.to_string()).await?;
+                }
+                sleep(Duration::from_secs(2)).await;
+                assert_eq!(epochs(), before);
+                assert!(load < 6 || nodes[0].ownership_epoch().is_none());
+            }
+            rules.into_iter().for_each(|rule| network.remove_rule(rule));
+            sleep(SETTLE).await;
+            assert!(nodes[0].ownership_epoch().is_some());
+            Ok(())
+        });
+    }
+}
+
+/// Returns the tenures among the members whose `state` is `on` or unset.
+fn tenures_while_on(node: &Node) -> Vec<Option<u64>> {
+    let keep = |member: &LiveMember| member.get("state").is_none_or(|it| it == "on");
+    Vec::from_iter((0..=u8::MAX).map(|key| node.tenure_among([key], keep)))
+}
+
+async fn publish(node: &Node, key: &str, values: impl IntoIterator<Item = impl ToString>) {
+    for value in values {
+        node.set_metadata(key, value.to_string()).await.unwrap();
+        sleep(Duration::from_secs(1)).await;
+    }
+}
+
+#[test]
+fn filtered_tenure_follows_metadata() {
+    // The keys move because of another member's metadata, or because of the node's own.
+    for (changed, usual, visit) in [(1, "off", "on"), (0, "on", "off")] {
+        for_each_seed([31], async |network| {
+            let nodes = fleet(&network).await?;
+            let (node, changed) = (&nodes[0], &nodes[changed]);
+            publish(changed, "state", [usual]).await;
+            let unfiltered = tenures(node);
+            for _ in 0..2 {
+                let before = tenures_while_on(node);
+                publish(changed, "state", [visit]).await;
+                let during = tenures_while_on(node);
+                publish(changed, "state", ["draining", usual]).await;
+                let after = tenures_while_on(node);
+                publish(changed, "load", 0..100).await;
+                assert_eq!(tenures_while_on(node), after);
+                assert_only_returned_keys_changed([before, during, after]);
+            }
+            assert_eq!(tenures(node), unfiltered);
+            Ok(())
+        });
+    }
+}
+
+#[test]
+fn filtered_tenure_remembers_metadata_of_departed_member() {
+    for_each_seed([31], async |network| {
+        let nodes = fleet(&network).await?;
+        publish(&nodes[1], "state", ["off"]).await;
+        let before = tenures_while_on(&nodes[0]);
+        publish(&nodes[1], "state", ["on"]).await;
+        let during = tenures_while_on(&nodes[0]);
+        publish(&nodes[1], "state", ["off"]).await;
+        nodes[1].leave(SETTLE).await;
+        sleep(SETTLE).await;
+        assert_only_returned_keys_changed([before, during, tenures_while_on(&nodes[0])]);
         Ok(())
     });
 }
