@@ -13,6 +13,7 @@ mod embedded;
 mod events;
 mod faulty_runtime;
 mod free_port;
+mod handover;
 mod host_process;
 mod live_view;
 #[cfg(unix)]
