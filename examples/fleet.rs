@@ -2,9 +2,14 @@
 //! each one caches the keys in its shards. A worker serves nothing while it is cut off, and reloads
 //! a key if another worker may have served it.
 //!
+//! ```text
+//! fleet                                    reads the daemon's settings from the environment
+//! fleet ID ADDRESS CONTACT [VOTER...]      runs on a development machine
+//! ```
+//!
 //! The worker prints the address at which it answers `GET /KEY` and `PUT /KEY`, where keys are
-//! numbers, and lists its shards at `GET /`. The `store` directory stands in for a database that all
-//! workers share.
+//! numbers, and lists its shards at `GET /`. That is a free loopback port unless `KEYS_ADDRESS` names
+//! another address. The `store` directory stands in for a database that all workers share.
 //!
 //! Requires the `admin` feature. To use it, also enable tokio's `signal` feature.
 
@@ -20,7 +25,7 @@ use axum::http::StatusCode;
 use axum::routing::get;
 use phalanx::admin::{AdminConfig, AdminServer};
 use phalanx::members::Role;
-use phalanx::{Credentials, Node, StopReason};
+use phalanx::{Credentials, LiveMember, Node, NodeBuilder, StopReason, config};
 use tokio::net::TcpListener;
 use tokio::time::Instant;
 
@@ -31,31 +36,22 @@ const LEAVE_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
-    let args: Vec<String> = std::env::args().collect();
-    let [_, id, address, dns_name] = &args[..] else {
-        return Err("usage: fleet ID ADDRESS DNS_NAME:PORT".into());
+    let args: Vec<String> = std::env::args().skip(1).collect();
+    let (builder, admin) = match &args[..] {
+        [] => deployed_settings()?,
+        [id, address, contact, voters @ ..] => local_settings(id, address, contact, voters),
+        _ => return Err("usage: fleet [ID ADDRESS CONTACT [VOTER...]]".into()),
     };
     fs::create_dir_all("store")?;
-    let listener = TcpListener::bind("127.0.0.1:0").await?;
+    let admin = AdminServer::bind(&admin).await?;
+    let (node, events) = builder.start_with(Node::events).await?;
+
+    let keys_addr = std::env::var("KEYS_ADDRESS").unwrap_or_else(|_| "127.0.0.1:0".to_owned());
+    let listener = TcpListener::bind(keys_addr).await?;
     println!("keys: http://{}", listener.local_addr()?);
-
-    // A free port lets several workers share a host. The default is 9600.
-    let mut config = AdminConfig::default();
-    config.port = Some(0);
-    let admin = AdminServer::bind(&config).await?;
-    let admin_addr = admin.addr().ok_or("the management port is disabled")?;
-    println!("management port: http://{admin_addr}");
-
-    let (node, events) = Node::builder()
-        .member_id(id)
-        .bind(address)
-        .contact_point(dns_name)
-        .contact_points_complete(true)
-        .role(Role::Gateway)
-        .configure(|config| config.cluster_size = 0)
-        .credentials(Credentials::files("certs/dev.pem", "certs/dev.key"))
-        .start_with(Node::events)
-        .await?;
+    if let Some(addr) = admin.addr() {
+        println!("management port: http://{addr}");
+    }
     tokio::spawn(admin.serve(node.clone(), events));
 
     let worker = Arc::new(Worker {
@@ -75,6 +71,40 @@ async fn main() -> Result<(), Box<dyn Error>> {
         StopReason::Left { .. } | StopReason::LeaveTimedOut { .. } => Ok(()),
         reason => Err(reason.into()),
     }
+}
+
+/// Loads the variables that `docs/deploy/kubernetes/workers.yaml` sets, including the probes' port.
+fn deployed_settings() -> Result<(NodeBuilder, AdminConfig), Box<dyn Error>> {
+    let builder = config::load(Role::Gateway, None)?;
+    let admin = AdminConfig::load(Role::Gateway, None)?.ok_or("the management port is disabled")?;
+    Ok((builder, admin))
+}
+
+fn local_settings(
+    id: &str,
+    address: &str,
+    contact: &str,
+    voters: &[String],
+) -> (NodeBuilder, AdminConfig) {
+    let builder = Node::builder()
+        .member_id(id)
+        .role(Role::Gateway)
+        .bind(address)
+        .contact_point(contact)
+        .voters(voters)
+        .configure(|config| config.cluster_size = voters.len())
+        .credentials(Credentials::files("certs/dev.pem", "certs/dev.key"));
+    // Without voters, the contact point must be a name that lists every worker.
+    let builder = builder.contact_points_complete(voters.is_empty());
+    // A free port lets several workers share a host.
+    let mut admin = AdminConfig::default();
+    admin.port = Some(0);
+    (builder, admin)
+}
+
+/// The voters are in the live view too, but do no work.
+fn is_worker(member: &LiveMember) -> bool {
+    member.role() == Role::Gateway
 }
 
 struct Worker {
@@ -102,7 +132,8 @@ impl Entry {
 impl Worker {
     /// Fails unless this worker may serve `key`.
     fn tenure(&self, key: u32) -> Result<u64, StatusCode> {
-        let tenure = self.node.tenure((key % SHARDS).to_string());
+        let shard = (key % SHARDS).to_string();
+        let tenure = self.node.tenure_among(shard, is_worker);
         tenure.ok_or(StatusCode::MISDIRECTED_REQUEST)
     }
 
@@ -147,7 +178,8 @@ async fn write(
 }
 
 async fn describe(State(worker): State<Arc<Worker>>) -> String {
-    let (status, workers) = (worker.node.reachability(), worker.node.live().len());
+    let status = worker.node.reachability();
+    let workers = worker.node.live().filter(is_worker).len();
     let shards = BTreeSet::from_iter((0..SHARDS).filter(|shard| worker.tenure(*shard).is_ok()));
     format!("{status}, {workers} workers, shards {shards:?}")
 }

@@ -16,12 +16,14 @@ use crate::support::{ChildProcess, cargo, free_ports, wait_until};
 /// Thirty unoptimised TLS nodes can take a while on a small machine.
 const TIMEOUT: Duration = Duration::from_secs(120);
 const SHARDS: usize = 12;
+const VOTERS: [&str; 3] = ["0", "1", "2"];
 /// Long enough for the other workers to declare a frozen one dead.
 const FREEZE: Duration = Duration::from_secs(14);
 
 struct Fleet {
     directory: TempDir,
     contact_port: u16,
+    voters: Vec<ChildProcess>,
     workers: Vec<ChildProcess>,
     started: usize,
 }
@@ -38,16 +40,45 @@ impl Fleet {
         Self {
             directory,
             contact_port: *free_ports(1).start(),
+            voters: Vec::new(),
             workers: Vec::new(),
             started: 0,
         }
+    }
+
+    /// Starts three daemons as the voters, with the guide's settings.
+    fn with_voters() -> Self {
+        let mut fleet = Self::new();
+        let contact = format!("127.0.0.1:{}", fleet.contact_port);
+        for id in VOTERS {
+            let bind = if id == "0" { &contact } else { "127.0.0.1:0" };
+            let mut command = isolated_command(env!("CARGO_BIN_EXE_phalanx"));
+            command.current_dir(&fleet.directory);
+            command.args(["broker", "--id", id, "--bind", bind, "--join", &contact]);
+            command.envs([
+                ("ZEEBE_BROKER_CLUSTER_CLUSTERSIZE", "3"),
+                ("ZEEBE_BROKER_NETWORK_SECURITY_ENABLED", "true"),
+                (
+                    "ZEEBE_BROKER_NETWORK_SECURITY_CERTIFICATECHAINPATH",
+                    "certs/dev.pem",
+                ),
+                (
+                    "ZEEBE_BROKER_NETWORK_SECURITY_PRIVATEKEYPATH",
+                    "certs/dev.key",
+                ),
+                ("MANAGEMENT_SERVER_PORT", "-1"),
+            ]);
+            let voter = ChildProcess::spawn(id, &mut command, fleet.directory.path());
+            fleet.voters.push(voter);
+        }
+        fleet
     }
 
     fn grow_to(&mut self, size: usize) {
         let program = cargo::example("fleet");
         while self.workers.len() < size {
             let id = format!("worker-{:02}", self.started);
-            let port = if self.started == 0 {
+            let port = if self.started == 0 && self.voters.is_empty() {
                 self.contact_port
             } else {
                 0
@@ -56,6 +87,7 @@ impl Fleet {
             command.current_dir(&self.directory);
             command.arg(&id).arg(format!("127.0.0.1:{port}"));
             command.arg(format!("localhost:{}", self.contact_port));
+            command.args(&VOTERS[..self.voters.len()]);
             let worker = ChildProcess::spawn(&id, &mut command, self.directory.path());
             self.workers.push(worker);
             self.started += 1;
@@ -145,6 +177,46 @@ fn write_all(workers: &[ChildProcess], value: &str) {
             workers.iter().find_map(put).ok_or_else(String::new)
         });
     }
+}
+
+#[test]
+#[ignore = "slow; run by `.ci/run examples`"]
+fn workers_serve_while_most_voters_answer() {
+    let mut fleet = Fleet::with_voters();
+    fleet.grow_to(3);
+    // Without voters, a lone survivor would be cut off.
+    let lost = fleet.workers.split_off(1);
+    lost.iter().for_each(ChildProcess::stop);
+    fleet.voters[2].stop();
+    fleet.wait_until_settled();
+    write_all(&fleet.workers, "kept");
+
+    fleet.voters[1].stop();
+    wait_until_cut_off(&fleet.workers[0]);
+    fleet.voters[1].signal("CONT");
+    fleet.wait_until_settled();
+}
+
+#[test]
+#[ignore = "slow; run by `.ci/run examples`"]
+fn deployed_worker_serves_probes_on_configured_port() {
+    let (directory, port) = (TempDir::new().unwrap(), *free_ports(1).start());
+    let mut command = isolated_command(cargo::example("fleet"));
+    command.current_dir(&directory).envs([
+        ("ZEEBE_GATEWAY_CLUSTER_HOST", "127.0.0.1"),
+        ("ZEEBE_GATEWAY_CLUSTER_PORT", "0"),
+        (
+            "ZEEBE_GATEWAY_CLUSTER_INITIALCONTACTPOINTS",
+            &format!("127.0.0.1:{}", free_ports(1).start()),
+        ),
+        ("MANAGEMENT_SERVER_PORT", "-1"),
+        ("MANAGEMENT_SERVER_METRICS_PORT", &port.to_string()),
+    ]);
+    let _worker = ChildProcess::spawn("worker", &mut command, directory.path());
+    wait_until("the liveness probe succeeds", TIMEOUT, || {
+        let (head, body) = request(port, "GET", "/health")?;
+        head.contains("200").then_some(()).ok_or(body)
+    });
 }
 
 #[test]

@@ -5,6 +5,33 @@ use serde_json::{Value, json};
 
 use crate::cli::fixture::run;
 
+fn spec(file: &str, kind: &str) -> Value {
+    let yaml = read_file(format!("docs/deploy/kubernetes/{file}"));
+    let objects: Vec<Value> = serde_saphyr::from_multiple(&yaml).unwrap();
+    objects.iter().find(|it| it["kind"] == kind).unwrap()["spec"].clone()
+}
+
+#[test]
+fn workers_join_the_voters_cluster() {
+    let [voter, worker] = [
+        ("phalanx.yaml", "StatefulSet"),
+        ("workers.yaml", "Deployment"),
+    ]
+    .map(|(file, kind)| spec(file, kind)["template"]["spec"]["containers"][0].clone());
+    let variable = |container: &Value, name: String| {
+        let mut variables = container["env"].as_array().unwrap().iter();
+        variables.find(|it| it["name"] == name).unwrap()["value"].clone()
+    };
+    for name in ["CLUSTERNAME", "VOTERS", "INITIALCONTACTPOINTS"] {
+        assert_eq!(
+            variable(&worker, format!("ZEEBE_GATEWAY_CLUSTER_{name}")),
+            variable(&voter, format!("ZEEBE_BROKER_CLUSTER_{name}")),
+        );
+    }
+    assert_eq!(worker["image"], voter["image"]);
+    assert_eq!(worker["readinessProbe"]["httpGet"]["path"], "/ready");
+}
+
 #[test]
 fn spread_constraint_selects_exactly_the_voters() {
     let manifest = "docs/deploy/kubernetes/phalanx.yaml";
@@ -26,11 +53,6 @@ fn voters_prefer_separate_zones() {
 /// A policy with the wrong labels protects nothing, and one with the wrong ports cuts brokers off.
 #[test]
 fn network_policy_matches_pod_labels_and_ports() {
-    let spec = |file: &str, kind: &str| {
-        let yaml = read_file(format!("docs/deploy/kubernetes/{file}"));
-        let objects: Vec<Value> = serde_saphyr::from_multiple(&yaml).unwrap();
-        objects.iter().find(|it| it["kind"] == kind).unwrap()["spec"].clone()
-    };
     let pod = &spec("phalanx.yaml", "StatefulSet")["template"];
     let policy = spec("network-policy.yaml", "NetworkPolicy");
     let [members, prometheus] = &policy["ingress"].as_array().unwrap()[..] else {
@@ -42,7 +64,9 @@ fn network_policy_matches_pod_labels_and_ports() {
 
     let brokers = json!({"matchLabels": pod["metadata"]["labels"]});
     assert_eq!(policy["podSelector"], brokers);
-    assert_eq!(members["from"], json!([{"podSelector": brokers}]));
+    let workers = &spec("workers.yaml", "Deployment")["selector"];
+    let peers = json!([{"podSelector": brokers}, {"podSelector": workers}]);
+    assert_eq!(members["from"], peers);
 
     let (mut cluster_ports, mut metrics_ports) = (Vec::new(), Vec::new());
     for port in pod["spec"]["containers"][0]["ports"].as_array().unwrap() {

@@ -138,6 +138,14 @@ class LocalCluster:
     def freeze_newest_broker(self):
         run(*self.on_node, "pkill", "-STOP", "--newest", "--full", "^phalanx broker")
 
+    def disconnect(self, address):
+        """Takes down the link of the pod with this address, as if its machine had been lost."""
+        for line in run(*self.on_node, "ip", "netns", "list").splitlines():
+            in_pod = [*self.on_node, "ip", "-netns", line.split()[0]]
+            if f" {address}/" in run(*in_pod, "address", check=False):
+                return run(*in_pod, "link", "set", "eth0", "down")
+        raise RuntimeError(f"no pod has the address {address}")
+
     def configure(self, image):
         shutil.rmtree(self.state, ignore_errors=True)
         self.state.mkdir(mode=0o700)

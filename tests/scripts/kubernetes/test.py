@@ -15,6 +15,7 @@ a temporary namespace that it deletes afterwards. Pod logs are saved in target/k
 import contextlib
 import json
 import os
+import re
 import secrets
 import shutil
 import signal
@@ -27,6 +28,7 @@ sys.dont_write_bytecode = True
 sys.path.append(str(Path(__file__).resolve().parents[1]))
 
 import containers
+import fleet
 from cluster import LocalCluster, NamedCluster, Unavailable, run, wait_until
 
 WORK = containers.ROOT / "target/kubernetes"
@@ -163,8 +165,9 @@ def frozen_pod(brokers):
 
 
 # Ordinary operations must not log any warnings, which also rules out deaths and losing the majority.
-ORDINARY = [rolling_restart, deleted_pod, scale_up, renewed_secret, scale_down, pod_dns_names]
-FAULTS = [wrong_contact_point, leaked_secrets, frozen_pod]
+ORDINARY = [rolling_restart, deleted_pod, fleet.worker_rollout, fleet.crashing_first_workers]
+ORDINARY += [scale_up, renewed_secret, scale_down, pod_dns_names]
+FAULTS = [fleet.lost_voters, wrong_contact_point, leaked_secrets, frozen_pod]
 
 
 def main():
@@ -234,6 +237,7 @@ class Brokers:
         self.binary = binary
         self.namespace = f"phalanx-test-{secrets.token_hex(4)}"
         self.command = [*cluster.kubectl, "--namespace", self.namespace]
+        self.image = None
         self.size = 3
         self.ca = None
         self.certificate = None
@@ -263,11 +267,14 @@ class Brokers:
         self.create_ca()
         self.write_secret()
         self.kubectl("create", "configmap", "phalanx-revoked", "--from-literal=revoked.txt=# Revoked keys")
-        manifest = MANIFEST.read_text().split("# A CA for this cluster alone")[0]
-        self.kubectl("apply", "-f", "-", input=manifest.replace("image: phalanx:0.4.0", f"image: {image}"))
+        self.image = image
+        self.kubectl("apply", "-f", "-", input=self.read_manifest(MANIFEST).split("# A CA for this cluster alone")[0])
         # The local cluster validates the policy, but its network plugin doesn't enforce it.
         self.kubectl("apply", "-f", POLICY)
         self.wait_until_formed()
+
+    def read_manifest(self, path):
+        return re.sub(r"image: phalanx:\S+", f"image: {self.image}", path.read_text())
 
     def create_ca(self):
         self.ca = WORK / "keys" / secrets.token_hex(4) / "ca.pem"
@@ -344,7 +351,7 @@ class Brokers:
         return WORK / "logs" / f"{pod['metadata']['name']}-{pod['metadata']['uid'][:8]}-{restarts(pod)}.log"
 
     def wait_until_formed(self):
-        """Waits until every pod is up to date, ready, and sees all members at their current addresses."""
+        """Waits until every pod is up to date, ready, and sees all brokers at their current addresses."""
 
         def is_formed():
             statefulset = json.loads(self.kubectl("get", "statefulset/phalanx", "-o", "json"))
@@ -358,7 +365,7 @@ class Brokers:
             expected = {name.split("-")[-1]: pod["status"]["podIP"] for name, pod in pods.items()}
             for name, pod in pods.items():
                 members = json.loads(self.phalanx(name, "members", "--format", "json"))
-                alive = [member for member in members if member["state"] == "alive"]
+                alive = [member for member in members if member["state"] == "alive" and member["id"].isdigit()]
                 seen = {member["id"]: member["address"].rsplit(":", 1)[0].strip("[]") for member in alive}
                 assert seen == expected, f"{name} sees {seen} instead of {expected}"
                 assert read_log(self.log_path(pod)), f"{name} hasn't logged anything"
