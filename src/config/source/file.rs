@@ -23,11 +23,10 @@ const FILE_LEN_MAX: u64 = 16 << 20;
 ///
 /// # Errors
 ///
-/// Returns an error if the file can't be read, is larger than 16 MiB or mixes encodings.
+/// Returns an error if the file can't be read or is larger than 16 MiB.
 pub fn read_text(file: &Path) -> io::Result<String> {
     let bytes = read_limited(&File::open(file)?, FILE_LEN_MAX)?;
-    let text = decode_text(&bytes).map_err(|it| io::Error::new(io::ErrorKind::InvalidData, it))?;
-    Ok(text.to_string())
+    Ok(decode_text(&bytes).to_string())
 }
 
 impl SourceReader<'_> {

@@ -6,6 +6,8 @@ pub(super) const SPECIAL_SPACE: &str = "found a no-break or other special space,
     web page; replace them all with ordinary spaces";
 const ASSIGNMENT: &str = "this looks like a .properties or .env file; write `name: value`, or \
     export the lines as environment variables";
+const NUL: &str = "found a NUL character, as in UTF-16 that lacks a byte order mark or was appended \
+    to UTF-8; convert each part of the file to UTF-8";
 
 /// Appends the likely cause to an error `message` about `text`, if there is one.
 #[must_use]
@@ -22,7 +24,9 @@ pub(super) fn cause(line: &str) -> Option<&'static str> {
     let is_name =
         |name: &str| name.starts_with(|c: char| c.is_ascii_alphabetic()) && !name.contains(':');
     let mut parts = line.trim_ascii_start().split([':', '-']);
-    if line.trim_ascii_start().starts_with('#') {
+    if line.contains('\0') {
+        Some(NUL)
+    } else if line.trim_ascii_start().starts_with('#') {
         None
     } else if parts.any(|part| part.starts_with(is_special_space)) {
         Some(SPECIAL_SPACE)

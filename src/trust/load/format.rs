@@ -1,6 +1,6 @@
 //! Detects a file's actual format, to explain why it couldn't be loaded.
 
-use phalanx_common::{EncodingError, decode_text, elide};
+use phalanx_common::{decode_text, elide};
 use x509_parser::asn1_rs::Tag;
 
 use crate::x509::certificate::ParsedCertificate;
@@ -9,7 +9,7 @@ use crate::x509::pem;
 
 /// Describes what a file contains, for use when it lacks the expected PEM block or isn't PKCS#12.
 pub(crate) fn describe_format(bytes: &[u8]) -> String {
-    let text = decode_text(bytes).unwrap_or_else(EncodingError::into_lossy);
+    let text = decode_text(bytes);
     let blocks = pem::blocks(text.as_bytes()).unwrap_or_default();
     let labels: Vec<&str> = blocks.iter().map(|block| block.label).collect();
     let format = match bytes {
@@ -81,11 +81,6 @@ impl DerFormat {
             Self::Unknown => "the file contains unrecognised DER data",
         }
     }
-}
-
-/// Returns whether `bytes` are in one of the binary formats that [`describe_format`] can name.
-pub(crate) fn is_binary(bytes: &[u8]) -> bool {
-    is_java_key_store(bytes) || DerFormat::detect(bytes).is_some()
 }
 
 const fn is_java_key_store(bytes: &[u8]) -> bool {

@@ -4,7 +4,7 @@ use std::fs::{File, Metadata};
 use std::io;
 use std::path::{Path, PathBuf};
 
-use phalanx_common::{EncodingError, decode_text, escape_line, read_limited};
+use phalanx_common::{decode_text, escape_line, read_limited};
 use rustls::pki_types::CertificateDer;
 use zeroize::Zeroizing;
 
@@ -27,20 +27,16 @@ pub(crate) struct LoadedPem {
     bytes: Zeroizing<Vec<u8>>,
     /// The contents as text, which is meaningless if they are binary.
     text: Zeroizing<String>,
-    /// Whether the contents are binary or mix encodings.
-    is_garbled: bool,
 }
 
 impl LoadedPem {
     pub(crate) fn from_bytes(cert_source: CertSource, bytes: &[u8]) -> Self {
-        let text = decode_text(bytes);
         Self {
             cert_source,
             file: None,
             mode: None,
             bytes: Zeroizing::new(bytes.to_vec()),
-            is_garbled: text.is_err(),
-            text: unescape_newlines(text.unwrap_or_else(EncodingError::into_lossy)),
+            text: unescape_newlines(decode_text(bytes)),
         }
     }
 
@@ -139,19 +135,7 @@ impl LoadedPem {
         }
     }
 
-    /// Fails if the file mixes encodings, which could hide an entry.
-    pub(crate) fn check_encoding(&self) -> Result<(), CertLoadError> {
-        if self.is_garbled {
-            return Err(self.error(CertLoadErrorKind::WrongEncoding));
-        }
-        Ok(())
-    }
-
     pub(crate) fn blocks(&self) -> Result<Vec<PemBlock<'_>>, CertLoadError> {
-        // A key store has been converted by now, and other binary formats get a better error.
-        if !format::is_binary(&self.bytes) {
-            self.check_encoding()?;
-        }
         pem::blocks(self.text.as_bytes()).map_err(|problem| self.error(problem))
     }
 

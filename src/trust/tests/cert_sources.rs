@@ -269,7 +269,8 @@ fn ber_key_store_error_gives_conversion_command() {
 fn pem_files_may_be_utf16() {
     let (chain, key) = own();
     let file = tempfile::NamedTempFile::new().unwrap();
-    for bytes in encodings(&(chain + &key).replace('\n', "\r\n")) {
+    let banner = format!("# {}\n", "═".repeat(40));
+    for bytes in encodings(&(banner + &chain + &key).replace('\n', "\r\n")) {
         fs::write(&file, &bytes).unwrap();
         let encoded = pem::encode_base64(&bytes);
         for credentials in [
@@ -285,12 +286,14 @@ fn pem_files_may_be_utf16() {
 #[test]
 fn certificate_in_another_encoding_is_never_skipped() {
     let [utf8, _, little, big] = encodings(&own().0);
-    for parts in [[&utf8, &little], [&little, &utf8], [&big, &utf8]] {
-        let error = certificates_from_pem(&parts.map(Vec::as_slice).concat()).unwrap_err();
-        assert!(error.to_string().contains("mixes UTF-8"), "{error}");
+    for first in [&utf8, &little, &big] {
+        for second in [&utf8, &little, &big].into_iter().filter(|it| *it != first) {
+            let error = certificates_from_pem(&[&first[..], second].concat()).unwrap_err();
+            assert!(error.to_string().contains("mixes UTF-8"), "{error}");
+        }
     }
     let without_mark = certificates_from_pem(&little[2..]).unwrap_err();
-    assert_eq!(without_mark.reason(), "wrong-encoding");
+    assert!(without_mark.to_string().contains("byte order mark"));
     let both = certificates_from_pem(&[&little[..], &little].concat());
     assert_eq!(both.unwrap().len(), 2);
 }

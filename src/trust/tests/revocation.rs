@@ -165,12 +165,13 @@ fn appended_entry_matches_file_encoding() {
 }
 
 #[test]
-fn utf16_entry_after_utf8_comment_is_not_ignored() {
+fn entry_in_another_encoding_is_not_ignored() {
     let node = RevocationFixture::new();
-    let entry = key_of(&node.issue()).to_string();
-    let entry = entry.encode_utf16().flat_map(u16::to_le_bytes);
-    let error = node.load(Vec::from_iter("# none".bytes().chain(entry)));
-    assert!(error.unwrap_err().to_string().contains("UTF-16"));
+    let [comment, entry] = ["# none\n", &format!("{}\n", key_of(&node.issue()))].map(encodings);
+    for (first, second) in [(0, 2), (0, 3), (2, 0), (3, 0), (2, 3)] {
+        let error = node.load([&comment[first][..], &entry[second]].concat());
+        assert!(error.unwrap_err().remedy().unwrap().contains("UTF-8"));
+    }
 }
 
 #[test]
@@ -341,12 +342,19 @@ fn date_error_on_one_path_hides_no_revocation_on_another() {
 }
 
 #[test]
-fn entry_appended_to_utf16_comment_is_refused() {
-    let comment = "\u{feff}# revoked keys".encode_utf16();
-    let mut bytes: Vec<u8> = comment.flat_map(u16::to_le_bytes).collect();
-    bytes.extend(format!("{}  CN=node-1\n", "0f".repeat(32)).bytes());
+fn entry_is_appended_after_half_a_utf16_character() {
     let file = tempfile::NamedTempFile::new().unwrap();
-    fs::write(&file, bytes).unwrap();
-    let error = RevocationList::load(Some(file.path())).unwrap_err();
-    assert!(format!("{error:?}").contains("mixes UTF-8"), "{error:?}");
+    for comment in encodings("# revoked keys") {
+        fs::write(&file, [&comment[..], b"!"].concat()).unwrap();
+        RevocationList::append(file.path(), &"0f".repeat(32)).unwrap();
+        let list = RevocationList::load(Some(file.path())).unwrap();
+        assert_eq!(list.key_count(), 1);
+    }
+}
+
+#[test]
+fn der_file_is_told_that_crls_are_unsupported() {
+    let node = RevocationFixture::new();
+    let error = node.load(node.issue()).unwrap_err();
+    assert!(error.remedy().unwrap().contains("CRLs"), "{error:?}");
 }

@@ -18,6 +18,7 @@
 use std::collections::BTreeMap;
 use std::fs::OpenOptions;
 use std::io::Write;
+use std::iter;
 use std::path::{self, Path, PathBuf};
 
 use phalanx_common::trim_line;
@@ -89,9 +90,14 @@ impl RevocationList {
         }
         // The file might not end with a newline.
         let line = format!("\n{entry}\n");
-        let bytes: Vec<u8> = match existing.bytes() {
-            [0xff, 0xfe, ..] => line.encode_utf16().flat_map(u16::to_le_bytes).collect(),
-            [0xfe, 0xff, ..] => line.encode_utf16().flat_map(u16::to_be_bytes).collect(),
+        let utf16 = |to_bytes: fn(u16) -> [u8; 2]| {
+            // Half a code unit at the end of a comment would garble the entry, unless completed.
+            let padding = iter::repeat_n(0, existing.bytes().len() % 2);
+            Vec::from_iter(padding.chain(line.encode_utf16().flat_map(to_bytes)))
+        };
+        let bytes = match existing.bytes() {
+            [0xff, 0xfe, ..] => utf16(u16::to_le_bytes),
+            [0xfe, 0xff, ..] => utf16(u16::to_be_bytes),
             _ => line.into_bytes(),
         };
         if (existing.bytes().len() + bytes.len()) as u64 > FILE_LEN_MAX {
@@ -214,10 +220,7 @@ impl Entries {
 
     fn parse(input: &LoadedPem) -> Self {
         let text = input.text().replace("\r\n", "\n");
-        let mut entries = Self {
-            lines: BTreeMap::new(),
-            invalid: input.check_encoding().err(),
-        };
+        let mut entries = Self::default();
         for (text, line) in text.split(['\n', '\r']).map(trim_line).zip(1..) {
             let is_comment = text.starts_with('#');
             if text.is_empty() || (is_comment && !contains_hash(text)) {

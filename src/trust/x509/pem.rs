@@ -7,7 +7,8 @@
 //!
 //! * Text outside blocks is ignored unless it looks like a damaged marker. That means `BEGIN` or
 //!   `END` followed by a certificate or key label, with at least two dashes on one side. Long
-//!   dashes count too, since word processors substitute them.
+//!   dashes count too, since word processors substitute them, as does a marker that is in a
+//!   different encoding from the file.
 //! * Markers can appear anywhere in a line, so `-----END X----------BEGIN X-----` is read as two.
 //! * A commented-out certificate is an error, since other tools would no longer trust it.
 //! * Lines may end in LF, CRLF or CR. Whitespace inside a block is ignored, but the base64 is
@@ -43,6 +44,10 @@ static DAMAGED_MARKER: LazyLock<Regex> = LazyLock::new(|| {
     ];
     pattern(&patterns.join("|"))
 });
+
+/// What a marker's dashes decode to in the wrong encoding: UTF-16 read as UTF-8, UTF-8 read as
+/// UTF-16, and UTF-16 read in the other byte order.
+const MISDECODED_DASHES: [&str; 3] = ["-\0-\0-\0-", "\u{2d2d}\u{2d2d}", "\u{2d00}\u{2d00}"];
 
 /// A PEM block that hasn't been decoded yet.
 #[derive(Clone, Copy)]
@@ -169,6 +174,15 @@ pub(crate) fn blocks(text: &[u8]) -> Result<Vec<PemBlock<'_>>, PemError> {
 
 /// Fails if `part`, which must be a suffix of `before`, contains a damaged marker.
 fn check_between(before: &[u8], part: &[u8]) -> Result<(), PemError> {
+    let before_offset = |start: usize| &before[..before.len() - part.len() + start];
+    let is_misdecoded = |start: &usize| {
+        (MISDECODED_DASHES.iter()).any(|dashes| part[*start..].starts_with(dashes.as_bytes()))
+    };
+    if let Some(start) = (0..part.len()).find(is_misdecoded) {
+        let fault = "the file mixes UTF-8 and UTF-16, or is UTF-16 without a byte order mark; \
+            convert each part to UTF-8 before joining them";
+        return Err(PemError::new(before_offset(start), fault));
+    }
     // The regex is slow, and most parts are plain base64, so rule those out cheaply first.
     let mut words = part.windows(4);
     if !words.any(|word| word == b"GIN " || word == b"END ") {
@@ -177,9 +191,8 @@ fn check_between(before: &[u8], part: &[u8]) -> Result<(), PemError> {
     let Some((start, _)) = matches(&DAMAGED_MARKER, part).next() else {
         return Ok(());
     };
-    let before = &before[..before.len() - part.len() + start];
     let fault = "malformed BEGIN or END line, expected five dashes on each side";
-    Err(PemError::new(before, fault))
+    Err(PemError::new(before_offset(start), fault))
 }
 
 /// Finds all matches and their byte offsets, skipping over invalid UTF-8.
