@@ -78,19 +78,10 @@ impl<'a> Name<'a> {
         };
         let mut roles = [Role::Broker, Role::Gateway].into_iter();
         let named_role = roles.find(|role| letters.contains(role.as_str()));
-        // A key that is indented too little lands directly under its role.
-        let parent = written
-            .rsplit_once('.')
-            .map(|(parent, _)| normalize(parent));
-        let is_under_role = matches!(parent.as_deref(), Some("zeebebroker" | "zeebegateway"));
-        let section = match Section::of(&letters) {
-            Section::Open if is_under_role => Section::Guarded,
-            section => section,
-        };
         Self {
             unknown,
             written,
-            section,
+            section: Section::of(&letters),
             role: named_role.unwrap_or(own_role),
             letters,
             value,
@@ -98,14 +89,13 @@ impl<'a> Name<'a> {
         }
     }
 
-    /// Returns the setting that this name spells in the wrong section, or else with a typo.
+    /// Returns the setting that this name spells in the wrong section, with a typo, or as part of a
+    /// longer name.
     pub(super) fn intended(&self) -> Option<IntendedKey> {
-        self.misplaced().or_else(|| {
-            Some(IntendedKey {
-                key: typo::closest_key(self)?,
-                is_qualified: false,
-            })
-        })
+        let found = |key, is_qualified| IntendedKey { key, is_qualified };
+        self.misplaced()
+            .or_else(|| Some(found(typo::closest_key(self)?, false)))
+            .or_else(|| Some(found(self.contained_protection()?, true)))
     }
 
     /// Returns the setting that this name spells, letter for letter, in the wrong section.
@@ -124,8 +114,12 @@ impl<'a> Name<'a> {
         if self.letters.ends_with(CAMUNDA_SWITCH) {
             return Some(table::TLS_ENABLED.key(self.role));
         }
+        let role_root = format!("zeebe{}", self.role);
         let found = schema::names().iter().find(|it| {
-            let below_root = it.normalized.strip_prefix("zeebe");
+            // A protection's whole section may have slipped below one of its siblings.
+            let below_role = (it.normalized.strip_prefix(&role_root))
+                .filter(|_| it.key.is_security_setting() && self.letters.starts_with(&role_root));
+            let below_root = below_role.or_else(|| it.normalized.strip_prefix("zeebe"));
             // Other programs have a `server` section too.
             let is_ours = self.section.is_ours() && self.is_management();
             let below_root =
@@ -155,12 +149,9 @@ impl<'a> Name<'a> {
                 let rule = key.spec.name.strip_prefix("peerIdentity.");
                 let name = normalize(key.spec.name);
                 // A file's setting is as likely to be written with either ending, or without.
-                let stem = name
-                    .strip_suffix("path")
-                    .or_else(|| name.strip_suffix("file"));
                 let endings = ["", "file", "path"];
                 is_named(&name)
-                    || stem
+                    || file_stem(&name)
                         .is_some_and(|stem| endings.iter().any(|it| is_named(&[stem, it].concat())))
                     || rule.is_some_and(|rule| mentions_tls && is_named(&normalize(rule)))
             }
@@ -172,17 +163,38 @@ impl<'a> Name<'a> {
     /// Finds the protection whose own name ends the name. Beside an unknown word, it takes two
     /// section names to tell our `zeebe.broker.authToken` from a client's `ZEEBE_ACCESS_TOKEN`.
     fn qualified_protection(&self) -> Option<&'static SettingKey> {
-        let mut keys = self
-            .keys()
-            .filter(|key| key.guards_access() && !is_switch(key));
-        keys.find(|key| {
+        self.protections().find(|key| {
             let Some(sections) = self.letters.strip_suffix(&normalize(key.spec.name)) else {
                 return false;
             };
             let (rest, leading) = strip_sections(sections);
             let has_parent = SECTION_WORDS.iter().any(|word| rest.ends_with(word));
-            self.section.is_ours() && leading + usize::from(has_parent) >= 2
+            leading + usize::from(has_parent) >= 2 && is_words(rest)
         })
+    }
+
+    /// Finds the protection whose own name appears anywhere after two section names, as in
+    /// `zeebe.broker.network.clientAuth.enabled`.
+    fn contained_protection(&self) -> Option<&'static SettingKey> {
+        let (rest, leading) = strip_sections(&self.letters);
+        let contained = self.protections().filter(|key| {
+            let name = normalize(key.spec.name.split('.').next().unwrap_or_default());
+            let found = rest.split_once(file_stem(&name).unwrap_or(&name));
+            leading >= 2 && found.is_some_and(|(before, _)| is_words(before))
+        });
+        // Both `token` and `tokenFile` are candidates for `tokenPath`.
+        contained.max_by_key(|key| {
+            let [rest, name] =
+                [rest, &normalize(key.spec.name)].map(|it| it.replace("path", "file"));
+            (rest.contains(&name), name.len())
+        })
+    }
+
+    /// Returns the protections that a name in this section could refer to, apart from the TLS
+    /// switches, whose name is too common.
+    fn protections(&self) -> impl Iterator<Item = &'static SettingKey> {
+        let keys = self.keys().filter(|_| self.section.is_ours());
+        keys.filter(|key| key.guards_access() && !is_switch(key))
     }
 
     /// Returns the management port's keys or the role's, whichever the name is about.
@@ -261,6 +273,17 @@ fn mentions_tls(name: &str) -> bool {
         name = name.replace(word, "_");
     }
     name.contains("security") || name.contains("tls") || name.contains("ssl")
+}
+
+/// Returns whether part of a normalized name is free of list indices, like those in Zeebe's
+/// `interceptors[0].args.token`.
+fn is_words(letters: &str) -> bool {
+    !letters.contains(|c: char| c.is_ascii_digit())
+}
+
+/// Returns a normalized name without its ending, if it names a file.
+fn file_stem(name: &str) -> Option<&str> {
+    (name.strip_suffix("path")).or_else(|| name.strip_suffix("file"))
 }
 
 /// Strips the leading section names from a normalized name, and counts them.
