@@ -192,6 +192,7 @@ fn load_trees<'a>(
         from_file.merge(reader.read_tree(file, root));
     }
     let mut overrides = reader.read_variables(environment);
+    overrides.yield_to(&from_file);
     overrides.override_with(reader.read_flags(flags));
     let leftovers = reader.finish();
 

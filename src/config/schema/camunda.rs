@@ -3,13 +3,14 @@
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
-use super::{SettingKey, SettingSpec, keys_of, table};
+use super::{SettingKeyMatch, SettingSpec, keys_of, table};
 use crate::spelling::normalize;
 use phalanx_gossip::member::Role;
 
 pub(crate) const PREFIX: &str = "camunda.cluster.";
 
-/// Each name below [`PREFIX`] with its settings, of which a role reads the first that it has.
+/// Each name below [`PREFIX`] with its settings, of which a role reads the first that it has. A
+/// second setting is the general one that the first overrides.
 ///
 /// `id` is left out on purpose, since `CAMUNDA_CLUSTER_ID` is a credential of Camunda's clients.
 #[rustfmt::skip]
@@ -46,14 +47,19 @@ pub(crate) static ALIASES: &[(&str, &[&SettingSpec])] = &[
     ("network.socket-send-buffer", &[&table::SOCKET_SEND_BUFFER.spec]),
 ];
 
-/// Returns the alias with this normalized name and the key that it sets for `role`, which is the
-/// other role's key if only that role has the setting.
-pub(super) fn find(normalized: &str, role: Role) -> Option<(&'static str, &'static SettingKey)> {
+/// Returns the key that the alias with this normalized name sets for `role`, which is the other
+/// role's key if only that role has the setting.
+pub(super) fn find(normalized: &str, role: Role) -> Option<SettingKeyMatch> {
     static INDICES: LazyLock<BTreeMap<String, usize>> = LazyLock::new(|| {
         let names = ALIASES.iter().map(|(name, _)| format!("{PREFIX}{name}"));
         names.map(|name| normalize(&name)).zip(0..).collect()
     });
     let (name, rows) = ALIASES[*INDICES.get(normalized)?];
     let own = (rows.iter()).find_map(|row| keys_of(role).find(|key| key.is(row)));
-    Some((name, own.unwrap_or_else(|| rows[0].only_key())))
+    let key = own.unwrap_or_else(|| rows[0].only_key());
+    Some(SettingKeyMatch {
+        alias: Some(name),
+        is_specific: !key.is(rows[0]),
+        ..SettingKeyMatch::of(key)
+    })
 }

@@ -37,6 +37,19 @@ pub(super) struct SettingKeyMatch {
     pub(super) index: Option<usize>,
     /// Camunda's name for the setting, if that was used.
     pub(super) alias: Option<&'static str>,
+    /// Whether the alias overrides the key's other names, as `internal-api.host` does on a gateway.
+    pub(super) is_specific: bool,
+}
+
+impl SettingKeyMatch {
+    pub(super) const fn of(key: &'static SettingKey) -> Self {
+        Self {
+            key,
+            index: None,
+            alias: None,
+            is_specific: false,
+        }
+    }
 }
 
 /// Returns every key, in documentation order.
@@ -88,15 +101,15 @@ pub(super) fn find(name: &str, role: Role) -> Option<SettingKeyMatch> {
         LazyLock::new(|| names().iter().map(|it| (&*it.normalized, it.key)).collect());
     let normalized = normalize(name);
     let list = normalized.trim_end_matches(|c: char| c.is_ascii_digit());
-    let (alias, key) = match camunda::find(list, role) {
-        Some((alias, key)) => (Some(alias), key),
-        None => (None, *BY_NAME.get(list)?),
+    let found = match camunda::find(list, role) {
+        Some(found) => found,
+        None => SettingKeyMatch::of(BY_NAME.get(list)?),
     };
     let index = match &normalized[list.len()..] {
         "" => None,
-        digits => Some(digits.parse().ok().filter(|_| key.spec.is_list)?),
+        digits => Some(digits.parse().ok().filter(|_| found.key.spec.is_list)?),
     };
-    Some(SettingKeyMatch { key, index, alias })
+    Some(SettingKeyMatch { index, ..found })
 }
 
 /// Returns the keys nested anywhere below `path`, which is empty for the top level.

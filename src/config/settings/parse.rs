@@ -29,7 +29,7 @@ pub(super) fn setting(raw: &RawValue, diagnostics: &mut Diagnostics) -> Option<S
         let text = "contains a ${…} placeholder, which Phalanx does not expand";
         let mut remedy = "use a literal value".to_owned();
         if source.is_file() {
-            remedy += &format!(", or override it with {}", key.variable);
+            remedy += &format!(", or override it with {}", raw.overriding_variable());
         }
         diagnostics.error(key, source, text, remedy);
         return None;

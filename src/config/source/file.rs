@@ -62,9 +62,8 @@ impl SourceReader<'_> {
                 self.leftovers.metadata_keys.push(entry);
                 let index = key.is_read_by(self.role).then(|| entry_indices.next());
                 let found = SettingKeyMatch {
-                    key,
                     index: index.flatten(),
-                    alias: None,
+                    ..SettingKeyMatch::of(key)
                 };
                 let pair = format!("{name}={}", leaf.text);
                 self.read_value(found, &pair, ValueSyntax::Scalar, &source);

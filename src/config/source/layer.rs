@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use super::flatten::ValueSyntax;
 use crate::diagnostic::Diagnostics;
 use crate::origin::SettingSource;
-use crate::schema::{SettingKey, SettingKeyMatch};
+use crate::schema::{self, SettingKey, SettingKeyMatch, camunda};
 use crate::value::list::{self, ListForm};
 
 /// One source's values, with at most one for each key.
@@ -18,6 +18,9 @@ pub(crate) struct RawValue {
     pub(crate) source: SettingSource,
     /// Whether nothing was written. An explicitly empty list counts as a value.
     pub(crate) is_blank: bool,
+    /// The alias that was used, if it overrides the key's other names in both the file and the
+    /// environment.
+    specific_alias: Option<&'static str>,
     /// The list elements by index, or the whole value under `None`.
     parts: BTreeMap<Option<usize>, (String, SettingSource)>,
 }
@@ -61,13 +64,15 @@ impl Layer {
     }
 
     /// Adds the values that the same source gives under an alias, which must agree with any that
-    /// are already here. A blank or a placeholder has no value to disagree with.
+    /// are already here unless the alias is more specific. A blank or a placeholder has no value to
+    /// disagree with.
     pub(super) fn reconcile(&mut self, aliased: Self, diagnostics: &mut Diagnostics) {
         let lacks_value = |raw: &RawValue| raw.is_blank || raw.placeholder().is_some();
         for raw in aliased.0 {
             match self.0.iter_mut().find(|it| it.key.is(raw.key.spec)) {
                 None => self.0.push(raw),
-                Some(_) if lacks_value(&raw) => {}
+                Some(existing) if raw.outranks(existing) => *existing = raw,
+                Some(existing) if existing.outranks(&raw) || lacks_value(&raw) => {}
                 Some(existing) if lacks_value(existing) => *existing = raw,
                 Some(existing) if existing.agrees_with(&raw) => {}
                 Some(existing) => {
@@ -76,6 +81,12 @@ impl Layer {
                 }
             }
         }
+    }
+
+    /// Drops the values that lose to a more specific name in the layer `below`.
+    pub(crate) fn yield_to(&mut self, below: &Self) {
+        self.0
+            .retain(|raw| below.get(raw.key).is_none_or(|it| !it.outranks(raw)));
     }
 
     /// Puts `top`'s values in place of this layer's.
@@ -113,11 +124,12 @@ impl Layer {
 
 impl RawValue {
     pub(super) fn new(
-        SettingKeyMatch { key, index, .. }: SettingKeyMatch,
+        found: SettingKeyMatch,
         text: &str,
         syntax: ValueSyntax,
         source: &SettingSource,
     ) -> Self {
+        let SettingKeyMatch { key, index, .. } = found;
         let is_empty_list = match syntax {
             ValueSyntax::EmptyList => true,
             // Only `[]` may clear a protection.
@@ -128,6 +140,7 @@ impl RawValue {
             key,
             source: source.clone(),
             is_blank: false,
+            specific_alias: found.alias.filter(|_| found.is_specific),
             parts: BTreeMap::from([(index, (text.to_owned(), source.clone()))]),
         };
         if !(is_empty_list && key.spec.is_list && index.is_none()) {
@@ -163,6 +176,24 @@ impl RawValue {
             let (_, rest) = text.split_once("${")?;
             rest.contains('}').then_some(source)
         })
+    }
+
+    /// Returns the variable that would override this value.
+    pub(crate) fn overriding_variable(&self) -> String {
+        match self.specific_alias {
+            Some(alias) => schema::variable(&format!("{}{alias}", camunda::PREFIX)),
+            None => self.key.variable.clone(),
+        }
+    }
+
+    /// Returns whether this value wins because only one of the two has a specific name. A specific
+    /// name that is blank leaves the general one in effect.
+    fn outranks(&self, other: &Self) -> bool {
+        match (self.specific_alias, other.specific_alias) {
+            (Some(_), None) => !self.is_blank,
+            (None, Some(_)) => other.is_blank,
+            _ => false,
+        }
     }
 
     /// Returns whether both give the same value, or the same list elements in any order.

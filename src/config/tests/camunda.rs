@@ -4,8 +4,9 @@ use std::fmt::Write;
 
 use super::{SECTIONS, load_values, load_yaml, other_value};
 use crate::schema::camunda::{ALIASES, PREFIX};
-use crate::schema::{self, SettingKey, SettingSpec};
+use crate::schema::{self, SettingKey, SettingSpec, table};
 use phalanx_gossip::member::Role;
+use phalanx_node::NodeConfig;
 use phalanx_test_support::assert_doc_table;
 
 /// Settings in the shape that a Helm chart renders, with placeholders for Spring to fill in.
@@ -43,6 +44,74 @@ fn chart_settings_describe_one_cluster() {
         assert_eq!((node.contact_points.len(), node.voters.len()), (2, 3));
         assert_eq!(node.advertised_host.as_deref(), Some("shop-1.shop"));
     }
+}
+
+#[test]
+fn gateway_chart_loads() {
+    let yaml = "
+zeebe.gateway:
+  enable: true
+  security.authentication.mode: identity
+  monitoring: {host: 0.0.0.0, port: '9600'}
+  cluster: {clusterName: shop, port: '26512'}
+  network: {host: 0.0.0.0, port: '26500'}
+  multitenancy.enabled: true
+";
+    let variables = [
+        ("ZEEBE_STANDALONE_GATEWAY", "true"),
+        ("ZEEBE_GATEWAY_CLUSTER_HOST", "10.0.0.5"),
+    ];
+    let node = load_yaml(Role::Gateway, yaml, &variables).unwrap().node;
+    assert_eq!((&*node.cluster_name, node.bind_port), ("shop", 26_512));
+    assert_eq!(node.bind_host, "10.0.0.5");
+}
+
+/// Loads two settings from each combination of the file and the environment.
+fn load_in_any_source(role: Role, settings: [(&str, &str); 2]) -> [NodeConfig; 4] {
+    [[true, true], [true, false], [false, true], [false, false]].map(|in_file| {
+        let (mut yaml, mut variables) = (String::new(), Vec::new());
+        for ((name, value), is_in_file) in settings.into_iter().zip(in_file) {
+            if is_in_file {
+                writeln!(yaml, "{name}: '{value}'").unwrap();
+            } else {
+                variables.push((name, value));
+            }
+        }
+        load_yaml(role, &yaml, &variables).unwrap().node
+    })
+}
+
+#[test]
+fn internal_api_hosts_override_the_general_ones() {
+    for role in SECTIONS {
+        for (name, row) in [
+            ("host", &*table::HOST),
+            ("advertised-host", &*table::ADVERTISED_HOST),
+        ] {
+            let specific = format!("{PREFIX}network.internal-api.{name}");
+            for general in [&format!("{PREFIX}network.{name}"), &row.key(role).path] {
+                for (value, expected) in [("10.0.0.5", "10.0.0.5"), ("", "10.0.0.9")] {
+                    let settings = [(&**general, "10.0.0.9"), (&*specific, value)];
+                    for node in load_in_any_source(role, settings) {
+                        let bound = if name == "host" { expected } else { "0.0.0.0" };
+                        assert_eq!(node.bind_host, bound, "{role}: {settings:?}");
+                        assert_eq!(node.advertised_host.unwrap(), expected, "{settings:?}");
+                    }
+                }
+            }
+        }
+    }
+}
+
+#[test]
+fn general_host_cannot_stand_in_for_a_placeholder() {
+    const SPECIFIC: &str = "CAMUNDA_CLUSTER_NETWORK_INTERNALAPI_HOST";
+    let yaml = "camunda.cluster.network.internal-api.host: ${POD_IP}";
+    let general = ("CAMUNDA_CLUSTER_NETWORK_HOST", "0.0.0.0");
+    let error = load_values(Role::Gateway, yaml, &[general]).unwrap_err();
+    assert!(error.contains(SPECIFIC), "{error}");
+    let loaded = load_yaml(Role::Gateway, yaml, &[general, (SPECIFIC, "10.0.0.5")]);
+    assert_eq!(loaded.unwrap().node.bind_host, "10.0.0.5");
 }
 
 #[test]
