@@ -23,6 +23,7 @@ use crate::verify::ca::check_anchor_ca;
 use crate::verify::identity::{IdentityRules, PeerClaims};
 use crate::verify::path;
 use crate::verify::truststore::Truststore;
+use crate::verify::verified_peer::VerifiedPeer;
 use crate::x509::certificate::ParsedCertificate;
 use crate::x509::peer_role::PeerRole;
 use crate::x509::pem;
@@ -58,6 +59,8 @@ pub struct IssuedCertificate {
     pub not_after: Timestamp,
     /// Whether the requested lifetime was shortened because the CA expires first.
     pub is_capped_by_ca: bool,
+    /// Whether a `commonName` rule can match the certificate, which name constraints may prevent.
+    pub has_trusted_common_name: bool,
 }
 
 impl Ca {
@@ -135,7 +138,7 @@ impl Ca {
         let own = self.own().validity();
         let wanted = now + request.lifetime;
         let not_after = wanted.min(own.not_after);
-        let mut params = request.params()?;
+        let mut params = request.params(&self.certificates)?;
         set_validity(
             &mut params,
             (now - CLOCK_SKEW).max(own.not_before),
@@ -151,7 +154,7 @@ impl Ca {
                 (params.signed_by(&pair, &self.issuer)?, Some(pair))
             }
         };
-        self.verify_leaf(certificate.der(), now)?;
+        let verified = self.verify_leaf(certificate.der(), now)?;
         let mut chain_pem = pem::encode(CERTIFICATE, certificate.der()).to_string();
         chain_pem += &self.certificates_pem();
         Ok(IssuedCertificate {
@@ -159,6 +162,7 @@ impl Ca {
             key_pem: new_key.map(|pair| key::to_pem(&pair, None)).transpose()?,
             not_after,
             is_capped_by_ca: not_after < wanted,
+            has_trusted_common_name: verified.names().common_name().is_some(),
         })
     }
 
@@ -167,7 +171,7 @@ impl Ca {
         &self,
         leaf: &CertificateDer<'static>,
         now: Timestamp,
-    ) -> Result<(), IssueError> {
+    ) -> Result<VerifiedPeer, IssueError> {
         let mut truststore = Truststore::new(IdentityRules::default(), Vec::new());
         truststore.add(self.certificates.iter().cloned(), AnchorOrigin::ChainFile);
         let chain = std::slice::from_ref(leaf);
@@ -178,12 +182,12 @@ impl Ca {
         // Check the CA first. If it has expired, the leaf's validity period is empty, and that
         // error would hide the real cause.
         path::check_dates(self.own(), now).map_err(refused)?;
-        for role in [PeerRole::Server, PeerRole::Client] {
-            path::verify(&truststore, chain, role, &PeerClaims::default(), now).map_err(refused)?;
-        }
+        let verify = |role| path::verify(&truststore, chain, role, &PeerClaims::default(), now);
+        verify(PeerRole::Server).map_err(refused)?;
+        let verified = verify(PeerRole::Client).map_err(refused)?;
         let chain_file = [&[parse_issued(leaf)], &self.certificates[..]].concat();
         presented_chain(&chain_file).map_err(refused)?;
-        Ok(())
+        Ok(verified.peer)
     }
 
     fn own(&self) -> &ParsedCertificate {
@@ -234,7 +238,7 @@ pub(crate) fn self_signed(
     now: Timestamp,
 ) -> Result<IssuedCertificate, IssueError> {
     let not_after = now + request.lifetime;
-    let mut params = request.params()?;
+    let mut params = request.params(&[])?;
     set_validity(&mut params, now - CLOCK_SKEW, not_after);
     params.serial_number = Some(serial());
     let pair = key::generate()?;
@@ -244,6 +248,7 @@ pub(crate) fn self_signed(
         key_pem: Some(key::to_pem(&pair, None)?),
         not_after,
         is_capped_by_ca: false,
+        has_trusted_common_name: true,
     })
 }
 

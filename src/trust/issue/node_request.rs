@@ -10,6 +10,8 @@ use rustls::pki_types::ServerName;
 
 use super::{IssueError, SigningRequest};
 use crate::verify::identity::IdentityRuleKind;
+use crate::x509::certificate::ParsedCertificate;
+use crate::x509::name_constraints::NameConstraints;
 use crate::x509::names::server_name;
 
 /// Parameters for a new node certificate.
@@ -19,8 +21,8 @@ pub struct NodeCertRequest {
     pub common_name: String,
     /// The subject's organisation, if any.
     pub organization: Option<String>,
-    /// DNS names and IP addresses to include besides localhost, 127.0.0.1 and ::1. Names may start
-    /// with a `*.` wildcard.
+    /// DNS names and IP addresses, where names may start with a `*.` wildcard. localhost, 127.0.0.1
+    /// and ::1 are added unless the CA's name constraints rule them out.
     pub hosts: Vec<String>,
     /// An optional URI, such as a SPIFFE id. Only one is allowed, since several wouldn't identify a
     /// single member.
@@ -38,16 +40,20 @@ impl NodeCertRequest {
     pub fn merge_csr(&mut self, csr: &SigningRequest) -> Result<(), IssueError> {
         csr.check_identity(self)?;
         let hosts = csr.names().hosts().iter();
-        // Loopback names are always included anyway.
+        // Loopback names are included anyway, wherever they are permitted.
         let new = hosts.filter(|host| !LOOPBACK_HOSTS.contains(&host.as_str()));
         self.hosts.extend(new.cloned());
         Ok(())
     }
 
-    /// Builds the rcgen parameters, leaving the validity period to the caller.
-    pub(super) fn params(&self) -> Result<CertificateParams, IssueError> {
+    /// Builds the rcgen parameters for a certificate below `cas`, leaving the validity period to
+    /// the caller.
+    pub(super) fn params(
+        &self,
+        cas: &[ParsedCertificate],
+    ) -> Result<CertificateParams, IssueError> {
         let mut params = CertificateParams::default();
-        params.subject_alt_names = self.names()?;
+        params.subject_alt_names = self.names(cas)?;
         params.is_ca = IsCa::ExplicitNoCa;
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.extended_key_usages = vec![
@@ -58,9 +64,12 @@ impl NodeCertRequest {
         Ok(params)
     }
 
-    fn names(&self) -> Result<Vec<SanType>, IssueError> {
-        let own = LOOPBACK_HOSTS.map(str::to_owned);
-        let hosts: BTreeSet<&String> = self.hosts.iter().chain(&own).collect();
+    fn names(&self, cas: &[ParsedCertificate]) -> Result<Vec<SanType>, IssueError> {
+        let constraints = || cas.iter().filter_map(NameConstraints::of);
+        let loopback = (LOOPBACK_HOSTS.into_iter())
+            .filter(|host| constraints().all(|it| it.permits_host(host)));
+        let requested = self.hosts.iter().map(String::as_str);
+        let hosts: BTreeSet<_> = requested.chain(loopback).collect();
         let mut names = hosts
             .into_iter()
             .map(|host| host_name(host).ok_or_else(|| invalid_name(host, "DNS name or IP address")))
@@ -123,5 +132,5 @@ fn is_spiffe(rest: &str) -> bool {
     !domain.is_empty() && domain.chars().all(is_domain) && is_path_valid
 }
 
-/// Included in every certificate so that a node can reach itself and other nodes on the same host.
+/// Included by default so that a node can reach itself and other nodes on the same host.
 const LOOPBACK_HOSTS: [&str; 3] = ["localhost", "127.0.0.1", "::1"];

@@ -241,9 +241,13 @@ fn issuing_respects_name_constraints() {
     )
     .unwrap();
     fs::write(directory.path("ca.key"), key.pem()).unwrap();
-    let error = issue(&directory.load(None).unwrap(), &request("one"))
-        .err()
-        .unwrap();
+    let ca = directory.load(None).unwrap();
+    let for_host = |host: &str| NodeCertRequest {
+        hosts: vec![host.to_owned()],
+        ..request("one")
+    };
+    tls_context(&issue(&ca, &for_host("n.good.example")).unwrap());
+    let error = issue(&ca, &for_host("localhost")).err().unwrap();
     assert!(error.to_string().contains("name constraints"), "{error}");
 }
 
@@ -286,7 +290,7 @@ fn new_files_are_written_all_or_nothing() {
 #[test]
 fn tampered_csr_is_rejected() {
     let directory = CaDirectory::new();
-    let params = request("node-1").params().unwrap();
+    let params = request("node-1").params(&[]).unwrap();
     let csr = params.serialize_request(&key::generate().unwrap()).unwrap();
     let file = directory.path("node.csr");
     fs::write(&file, csr.pem().unwrap()).unwrap();

@@ -260,7 +260,16 @@ fn irregular_certificates_are_checked_against_root_constraints() {
 fn common_name_cannot_name_a_host_outside_root_constraints() {
     let pki = Hierarchy::new(permitted_dns("a.test"));
     let node = listing(&[&pki.int, &pki.root]);
-    for (name, counts) in [("node-1", true), ("x.a.test", true), ("n.b.test", false)] {
+    for (name, counts) in [
+        ("node-1", true),
+        ("x.a.test", true),
+        ("Acme Inc. node 1", true),
+        ("Acme Inc.", true),
+        ("Acme node v1.2", true),
+        ("n.b.test", false),
+        ("n.b.test.", false),
+        ("n 1.b.test", false),
+    ] {
         let leaf = pki.sign(&CertBuilder::v3(name, "int").with(dns_name("n.a.test")));
         let peer = assert_accepted(&node, &[&leaf]);
         assert_eq!(peer.names().common_name(), counts.then_some(name));

@@ -37,14 +37,26 @@ impl<'a> NameConstraints<'a> {
             && alt_names(certificate).all(|name| self.permits_name(name.tag().0, name.data))
     }
 
-    /// Returns whether a common name is allowed. Like OpenSSL, we only take it for a host if it
-    /// contains a dot.
-    pub(crate) fn permits_common_name(self, name: &str) -> bool {
-        match name.parse() {
+    /// Returns whether a DNS name or IP address is allowed.
+    pub(crate) fn permits_host(self, host: &str) -> bool {
+        match host.parse() {
             Ok(IpAddr::V4(address)) => self.permits_name(IP_ADDRESS, &address.octets()),
             Ok(IpAddr::V6(address)) => self.permits_name(IP_ADDRESS, &address.octets()),
-            Err(_) => !name.contains('.') || self.permits_name(DNS_NAME, name.as_bytes()),
+            Err(_) => self.permits_name(DNS_NAME, host.as_bytes()),
         }
+    }
+
+    /// Returns whether a common name is allowed, which only matters if it names a host.
+    ///
+    /// Only the last label has to be well-formed, or `x y.example.com` could evade the constraints
+    /// and still match a rule for that domain.
+    pub(crate) fn permits_common_name(self, name: &str) -> bool {
+        let last_label = name.trim_end_matches('.').rsplit_once('.');
+        let ends_in_domain = last_label.is_some_and(|(_, label)| {
+            label.starts_with(char::is_alphabetic) && host(label).is_some()
+        });
+        let is_host = ends_in_domain || name.parse::<IpAddr>().is_ok();
+        !is_host || self.permits_host(name)
     }
 
     /// Returns whether `certificate` uses a constrained form of name that webpki can't compare.

@@ -72,7 +72,7 @@ struct SubjectArgs {
     /// here and in --host and --spiffe.
     #[arg(long, value_name = "NAME", default_value = "node-{memberId}")]
     cn: String,
-    /// Host name or IP address besides localhost (repeatable).
+    /// Host name or IP address (repeatable). localhost is added if the CA permits it.
     #[arg(long, value_name = "HOST", visible_aliases = ["dns", "ip"])]
     host: Vec<String>,
     /// SPIFFE id or other URI.
@@ -176,6 +176,17 @@ impl NodeCertArgs {
             None => self.subject.key()?,
         };
         let issued = ca.issue(&request, key, now)?;
+        if !issued.has_trusted_common_name && !matches!(self.settings, SettingsFormat::None) {
+            return Err(CommandError::usage(ErrorReport::new(
+                format!(
+                    "no peerIdentity rule could match the common name {:?}, since the CA has name \
+                     constraints",
+                    request.common_name
+                ),
+                "pass the same permitted name to --cn and --host, such as \
+                 'broker-{memberId}.example.com'",
+            )));
+        }
         let mut written = vec!["pem"];
         files.add(file("pem"), issued.chain_pem);
         if let Some(pem) = issued.key_pem {

@@ -9,11 +9,14 @@ use std::process::Output;
 
 use phalanx_test_support::{isolated_command, paths_below, require};
 use phalanx_trust::{CertificateInfo, certificates_from_pem};
-use rcgen::KeyPair;
+use rcgen::{
+    BasicConstraints, CertificateParams, CertifiedIssuer, CidrSubnet, DnType, GeneralSubtree, IsCa,
+    KeyPair, NameConstraints,
+};
 use serde_json::Value;
 
 use crate::cli::fixture::{
-    BrokerFixture, BrokerProcess, BrokerSecurity, alive, message_count, phalanx, wait_for_view,
+    BrokerFixture, BrokerProcess, BrokerSecurity, alive, message_count, phalanx, run, wait_for_view,
 };
 use crate::tls::openssl_recipes::NodeCertFiles;
 
@@ -71,6 +74,48 @@ fn openssl(directory: &Path, args: &str) -> bool {
     let errors = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success(), "`openssl {args}` failed: {errors}");
     true
+}
+
+#[test]
+fn node_certificates_work_below_name_constraints() {
+    let directory = tempfile::tempdir().unwrap();
+    let directory = directory.path();
+    let new_ca = |name: &str, name_constraints| {
+        let mut params = CertificateParams::default();
+        params.distinguished_name.push(DnType::CommonName, name);
+        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+        params.name_constraints = name_constraints;
+        let key = KeyPair::generate().unwrap();
+        fs::write(directory.join(format!("{name}.key")), key.serialize_pem()).unwrap();
+        (params, key)
+    };
+    let network = CidrSubnet::from_v4_prefix([10, 0, 0, 0], 8);
+    let constraints = NameConstraints {
+        permitted_subtrees: vec![
+            GeneralSubtree::DnsName("example.com".to_owned()),
+            GeneralSubtree::IpAddress(network),
+        ],
+        excluded_subtrees: Vec::new(),
+    };
+    let (params, key) = new_ca("root", Some(constraints));
+    let root = CertifiedIssuer::self_signed(params, key).unwrap();
+    let (params, key) = new_ca("issuing", None);
+    let issuing = params.signed_by(&key, &root).unwrap();
+    fs::write(directory.join("root.pem"), root.pem()).unwrap();
+    fs::write(directory.join("issuing.pem"), issuing.pem() + &root.pem()).unwrap();
+
+    let host = "broker-{memberId}.example.com";
+    for (ca, name) in [("issuing", "node-{memberId}"), ("root", host)] {
+        let args = format!("node {ca} --ca {ca}.pem --id 0 --host {host} --cn {name}");
+        assert_succeeds(directory, &args);
+        let config = format!("--config={ca}/node0.yaml");
+        let mut check = phalanx(&[]);
+        check.args(["config", "check", &config, "--bind=127.0.0.1"]);
+        let (code, _, errors) = run(check.current_dir(directory));
+        assert!(code == Some(0) && !errors.contains("refuse"), "{errors}");
+    }
+    let args = format!("node unusable --ca root.pem --id 0 --host {host}");
+    assert_fails(directory, &args, &["\"node-0\"", "--cn and --host"]);
 }
 
 /// A single command produces working files, and nodes that load them warn that they're only meant
