@@ -42,7 +42,7 @@ pub enum ContactPointError {
     /// that suffix, since it may contain a secret.
     #[error(
         "expected nothing after the port; to pass a join token, use the token setting or write \
-         token@host:port"
+         <token>@host:port"
     )]
     Parameters,
     /// The port is not a number from 1 to 65535.
@@ -63,6 +63,9 @@ pub enum ContactPointError {
          semicolons (variables and flags take a comma-separated list, as in a:26502,b:26502)"
     )]
     Separator,
+    /// The input is the name of a DNS SRV record, such as `_phalanx._tcp.example.com`.
+    #[error("SRV records are not supported; use host:port, where the host has A or AAAA records")]
+    Srv,
     /// The input contains more than one colon.
     #[error("too many colons; each contact point must be a single host:port")]
     Colons,
@@ -175,6 +178,12 @@ fn is_list(text: &str) -> bool {
     text.contains(is_mark) || count('[') != count(']') || is_wrapped()
 }
 
+/// Returns whether `text` has the protocol label of an SRV name (RFC 2782).
+fn is_srv_name(text: &str) -> bool {
+    let is_protocol = |label: &str| ["_tcp", "_udp"].contains(&&*label.to_ascii_lowercase());
+    text.split('.').any(is_protocol)
+}
+
 impl FromStr for ContactPoint {
     type Err = ContactPointError;
 
@@ -200,6 +209,7 @@ impl FromStr for ContactPoint {
         }
         let (name, port) = match text.rsplit_once(':') {
             Some((name, port)) if !port.ends_with(']') => (name, port),
+            _ if is_srv_name(text) => return Err(ContactPointError::Srv),
             _ => {
                 let host = text.to_owned();
                 return Err(ContactPointError::NoPort { host });
@@ -282,6 +292,8 @@ mod tests {
         for (text, expected) in [
             ("broker-0", "missing port; use broker-0:26502"),
             ("[::1]", "missing port"),
+            ("_phalanx._tcp.example.com", "SRV records are not supported"),
+            ("dnssrv+_gossip._UDP.shop", "SRV records are not supported"),
             ("::1", "enclosed in brackets"),
             ("2001:db8::1:26502", "enclosed in brackets"),
             ("broker-0:0", "from 1 to 65535, got \"0\""),
