@@ -39,7 +39,7 @@ const LIMITS: &[(&str, &str, &str)] = &[
     ("a compiled `peerIdentity` pattern", "trust/verify/identity.rs", "{PATTERN_LEN_MAX bytes}"),
     ("PBKDF2 in an encrypted key", "trust/load/decrypt.rs", "{ITERATIONS_MAX} iterations"),
     ("scrypt in an encrypted key", "trust/load/decrypt.rs", "{SCRYPT_BLOCKS_MAX} for N × r, {SCRYPT_PARALLEL_MAX} for p and {SCRYPT_WORK_MAX} for N × r × p"),
-    ("key derivation in a whole key store", "trust/load/decrypt.rs", "{KEY_STORE_COST_MAX} iterations, counting three per scrypt block"),
+    ("key derivation in a whole key store", "trust/load/decrypt.rs", "{KEY_STORE_COST_MAX} iterations, counting three per scrypt block, and 1,000,000 for any one key or MAC"),
     ("**Management port**", "", ""),
     ("connections", "admin/server.rs", "{CONNECTIONS_MAX}, after which the busiest source loses one"),
     ("event streams", "admin/context.rs", "{STREAMS_MAX}"),
