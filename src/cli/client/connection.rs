@@ -53,7 +53,7 @@ pub(super) async fn resolve(base: &Uri) -> Result<Endpoint<'_>, ClientError> {
         .await
         .map_err(|error| ClientError {
             uri: Box::new(base.clone()),
-            cause: ClientErrorKind::NoResponse(ErrorReport::new(
+            cause: ClientErrorKind::Unresolved(ErrorReport::new(
                 error.to_string(),
                 "check the host name in --admin",
             )),
@@ -62,10 +62,15 @@ pub(super) async fn resolve(base: &Uri) -> Result<Endpoint<'_>, ClientError> {
     Ok(Endpoint { base, host, addrs })
 }
 
-/// Connects to a management port, using TLS for `https` URLs. Also returns our socket's address.
-pub(super) async fn open(
-    endpoint: &Endpoint<'_>,
-) -> Result<(SendRequest<Full<Bytes>>, Option<SocketAddr>), ClientErrorKind> {
+/// An HTTP connection, which stays open until it is dropped or the server closes it.
+pub(super) struct Connection {
+    pub(super) sender: SendRequest<Full<Bytes>>,
+    pub(super) local: SocketAddr,
+    pub(super) remote: SocketAddr,
+}
+
+/// Connects to a management port, using TLS for `https` URLs.
+pub(super) async fn open(endpoint: &Endpoint<'_>) -> Result<Connection, ClientErrorKind> {
     let Endpoint {
         base,
         host,
@@ -74,16 +79,22 @@ pub(super) async fn open(
     let config = (base.scheme() == Some(&Scheme::HTTPS))
         .then(tls_config)
         .transpose()?;
-    let stream = TcpStream::connect(&addrs[..]).await.map_err(|error| {
+    let connected = TcpStream::connect(&addrs[..]).await;
+    let connected = connected.and_then(|it| Ok((it.local_addr()?, it.peer_addr()?, it)));
+    let (local, remote, stream) = connected.map_err(|error| {
         let help = "check that the node is running and that this is its management port \
             (MANAGEMENT_SERVER_PORT), which by default only listens on loopback \
             (MANAGEMENT_SERVER_ADDRESS)";
         ClientErrorKind::NoResponse(ErrorReport::new(error.to_string(), help))
     })?;
-    let local = stream.local_addr().ok();
+    let connection = |sender| Connection {
+        sender,
+        local,
+        remote,
+    };
     let stream = SystemTcpStream::from(stream);
     let Some(config) = config else {
-        return Ok((http_handshake(stream).await?, local));
+        return http_handshake(stream).await.map(connection);
     };
     let name = ServerName::try_from(host.to_owned())
         .map_err(|error| ClientErrorKind::InvalidRequest(error.to_string().into()))?;
@@ -92,7 +103,7 @@ pub(super) async fn open(
         let help = tls_help(&error);
         ClientErrorKind::NoResponse(ErrorReport::new(error.to_string(), help))
     })?;
-    Ok((http_handshake(secured).await?, local))
+    http_handshake(secured).await.map(connection)
 }
 
 /// Suggests a remedy for a failed TLS handshake.

@@ -6,19 +6,16 @@
 use std::env;
 use std::net::SocketAddr;
 
+use hyper::body::Incoming;
 use hyper::{Response, Uri};
 
 use super::connection::CA_VAR;
 use phalanx_admin::REFUSED_SOCKET;
 use phalanx_common::shell_quote;
 
-/// A response extension holding the local address of the connection.
-#[derive(Clone, Copy)]
-pub(super) struct OwnSocket(pub(super) Option<SocketAddr>);
-
 /// Returns the command to run, if the node refused our own socket only because of its user.
-pub(super) fn advice<B>(response: &Response<B>, admin: &Uri) -> Option<String> {
-    let own = response.extensions().get::<OwnSocket>()?.0?;
+pub(super) fn advice(response: &Response<Incoming>, admin: &Uri) -> Option<String> {
+    let own = super::connection_of(response).local;
     let own = SocketAddr::new(own.ip().to_canonical(), own.port());
     if *response.headers().get(REFUSED_SOCKET)? != own.to_string() {
         return None;

@@ -160,7 +160,8 @@ pub(crate) fn usage(mut error: clap::Error) -> CommandResult {
     }
     if error.use_stderr() {
         escape_context(&mut error);
-        print_stderr(error.to_string().trim_end());
+        // Both clap and the option's own parser may quote the argument.
+        print_stderr(mask_tokens(error.to_string().trim_end()));
         return Err(CommandError::silent(ExitStatus::Usage));
     }
     // If the terminal is gone, there is nowhere to report that.
@@ -168,12 +169,10 @@ pub(crate) fn usage(mut error: clap::Error) -> CommandResult {
     Ok(())
 }
 
-/// Escapes the arguments that clap quotes in an error, and masks any token among them.
+/// Escapes the arguments that clap quotes in an error.
 fn escape_context(error: &mut clap::Error) {
     let escaped = error.context().filter_map(|(kind, value)| match value {
-        ContextValue::String(text) => {
-            Some((kind, ContextValue::String(escape_line(&mask_tokens(text)))))
-        }
+        ContextValue::String(text) => Some((kind, ContextValue::String(escape_line(text)))),
         _ => None,
     });
     for (kind, value) in escaped.collect::<Vec<_>>() {

@@ -7,26 +7,58 @@ use std::thread;
 use crate::cli::fixture::{phalanx, run};
 use crate::support::http::NODE_HEADERS;
 
-/// The port names no member, accepts the request, reports that the node is unhealthy and then
-/// stays open in silence.
-#[test]
-fn leave_fails_while_port_stays_open() {
+/// What remains of a stand-in for a node after it has accepted the request.
+#[derive(Clone, Copy, Debug)]
+enum Remains {
+    /// The port refuses connections, as it does behind a firewall that rejects them.
+    Connection,
+    /// The port accepts connections, as a proxy's does whether or not it can reach the node.
+    Listener,
+    Nothing,
+}
+
+/// Runs the command against a port whose only response is to `/leave`.
+fn leave(remains: Remains, headers: &'static str) -> (Option<i32>, String, String) {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let admin = listener.local_addr().unwrap().to_string();
-    let server = listener.try_clone().unwrap();
-    thread::spawn(move || {
-        for status in ["404 Not Found", "202 Accepted", "503 Service Unavailable"] {
-            let (mut stream, _) = server.accept().unwrap();
-            let mut head = BufReader::new(&stream).lines().map_while(Result::ok);
-            head.find(String::is_empty);
-            write!(
-                stream,
-                "HTTP/1.1 {status}\r\n{NODE_HEADERS}content-length: 0\r\n\r\n"
-            )
-            .unwrap();
+    // Whatever the thread returns stays open until it is joined.
+    let server = thread::spawn(move || {
+        let (mut stream, _) = listener.accept().unwrap();
+        let mut head = BufReader::new(&stream).lines().map_while(Result::ok);
+        assert_eq!(head.next().unwrap(), "POST /leave HTTP/1.1");
+        head.find(String::is_empty);
+        let headers = format!("{NODE_HEADERS}{headers}content-length: 0\r\n");
+        write!(stream, "HTTP/1.1 202 Accepted\r\n{headers}\r\n").unwrap();
+        match remains {
+            Remains::Connection => (Some(stream), None),
+            Remains::Listener => (None, Some(listener)),
+            Remains::Nothing => (None, None),
         }
     });
-    let (code, text, errors) = run(phalanx(&[]).args(["leave", "--admin", &admin]));
-    assert_eq!(code, Some(1), "{text}{errors}");
-    assert!(errors.contains("a supervisor may have"), "{errors}");
+    let outcome = run(phalanx(&[]).args(["leave", "--admin", &admin]));
+    server.join().unwrap();
+    outcome
+}
+
+#[test]
+fn leave_names_the_member_that_responded() {
+    for (headers, name) in [("phalanx-member: 7\r\n", "member 7"), ("", "the node")] {
+        let (code, text, errors) = leave(Remains::Nothing, headers);
+        assert_eq!(code, Some(0), "{errors}");
+        assert!(text.starts_with(&format!("{name} at ")), "{text}");
+    }
+}
+
+#[test]
+fn leave_fails_without_both_signs_of_an_exit() {
+    // Each run waits for the whole timeout.
+    thread::scope(|scope| {
+        for remains in [Remains::Connection, Remains::Listener] {
+            scope.spawn(move || {
+                let (code, text, errors) = leave(remains, "");
+                assert_eq!((code, &*text), (Some(1), ""), "{remains:?}: {errors}");
+                assert!(errors.contains("could not confirm"), "{errors}");
+            });
+        }
+    });
 }

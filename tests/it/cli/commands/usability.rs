@@ -84,6 +84,25 @@ fn token_in_admin_address_is_never_printed() {
 }
 
 #[test]
+fn token_in_place_of_a_value_is_never_printed() {
+    const TOKEN: &str = "8d6bff1b2c0e4a7f93";
+    for line in [
+        "members --until 0=alive --within TOKEN",
+        "members --until 0=TOKEN",
+        "members --state TOKEN",
+        "simulate a.yaml --seeds TOKEN",
+        "simulate a.yaml --seeds 1..TOKEN",
+        // The resolver refuses an empty label without sending a query.
+        "status --admin TOKEN..invalid",
+    ] {
+        let (code, out, err) = run(phalanx(&[]).args(line.replace("TOKEN", TOKEN).split(' ')));
+        assert_ne!(code, Some(0), "{line}");
+        assert!(err.contains("******"), "{line}: {err}");
+        assert!(!(out + &err).contains(TOKEN), "secret leaked: {err}");
+    }
+}
+
+#[test]
 fn token_in_contact_flag_is_never_printed() {
     for wrong in [
         "hush@localhost:1",
