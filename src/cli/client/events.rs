@@ -1,14 +1,16 @@
 //! Follows a node's event stream, reconnecting whenever the connection drops.
 
+use std::num::NonZeroUsize;
 use std::time::Duration;
 
 use http_body_util::BodyExt;
 use hyper::body::{Bytes, Incoming};
 use hyper::{Method, Uri};
+use serde_json::Value;
+use sse_core::{MessageEvent, SseDecoder, SseEvent};
 use tokio::time::{sleep, timeout};
 
 use super::response::{self, RESPONSE_LEN_MAX};
-use super::sse_parser::{SseMessage, SseParser};
 use super::{ClientError, REQUEST_TIMEOUT, percent_encode, resolve, send, with_timeout};
 use crate::term::escape;
 use crate::term::output::{OutputFormat, print_stderr};
@@ -20,6 +22,13 @@ const REJECTIONS_MAX: u32 = 5;
 /// How long the stream may stay silent before we reconnect. The server sends heartbeats more often
 /// than this.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(45);
+const MESSAGE_LEN_MAX: NonZeroUsize = NonZeroUsize::new(RESPONSE_LEN_MAX).unwrap();
+
+pub(crate) struct SseMessage {
+    /// `snapshot`, `event` or `lagged`.
+    pub(crate) event: String,
+    pub(crate) data: Value,
+}
 
 /// An event stream client that resumes where it left off.
 #[derive(Debug)]
@@ -27,7 +36,9 @@ pub(crate) struct SseClient<'a> {
     base: &'a Uri,
     format: OutputFormat,
     body: Option<Incoming>,
-    parser: SseParser,
+    /// The part of the latest chunk that `decoder` hasn't consumed yet.
+    unread: Bytes,
+    decoder: SseDecoder,
 }
 
 impl<'a> SseClient<'a> {
@@ -41,7 +52,8 @@ impl<'a> SseClient<'a> {
             base,
             format,
             body: None,
-            parser: SseParser::default(),
+            unread: Bytes::new(),
+            decoder: SseDecoder::with_limit(MESSAGE_LEN_MAX),
         };
         client.connect().await?;
         Ok(client)
@@ -54,34 +66,40 @@ impl<'a> SseClient<'a> {
     /// Returns [`ClientError`] if the node keeps rejecting us, or a message is too long.
     pub(crate) async fn next(&mut self) -> Result<SseMessage, ClientError> {
         loop {
-            if let Some(mut message) = self.parser.messages.pop_front() {
-                if self.format == OutputFormat::Human {
-                    escape::strings(&mut message.data);
-                }
-                return Ok(message);
-            }
-            if self.parser.partial_len() > RESPONSE_LEN_MAX {
-                return Err(ClientError {
+            while let Some(decoded) = self.decoder.next(&mut self.unread) {
+                let event = decoded.map_err(|_| ClientError {
                     uri: Box::new(self.base.clone()),
                     cause: response::too_long(RESPONSE_LEN_MAX),
-                });
+                })?;
+                if let SseEvent::Message(message) = event
+                    && let Some(message) = self.parse(message)
+                {
+                    return Ok(message);
+                }
             }
             let Some(body) = &mut self.body else {
                 self.reconnect().await?;
                 continue;
             };
             match timeout(IDLE_TIMEOUT, body.frame()).await {
-                Ok(Some(Ok(frame))) => {
-                    let data = frame.into_data().unwrap_or_default();
-                    self.parser.feed(&data);
-                }
+                Ok(Some(Ok(frame))) => self.unread = frame.into_data().unwrap_or_default(),
                 _ => {
                     print_stderr(format!("lost connection to {}; reconnecting", self.base));
                     self.body = None;
-                    self.parser.discard_partial();
+                    self.decoder.reconnect();
                 }
             }
         }
+    }
+
+    /// Parses a message's data, skipping the message if it isn't JSON.
+    fn parse(&self, message: MessageEvent) -> Option<SseMessage> {
+        let mut data = serde_json::from_str(&message.data).ok()?;
+        if self.format == OutputFormat::Human {
+            escape::strings(&mut data);
+        }
+        let event = message.event.into_owned();
+        Some(SseMessage { event, data })
     }
 
     async fn reconnect(&mut self) -> Result<(), ClientError> {
@@ -103,7 +121,7 @@ impl<'a> SseClient<'a> {
     }
 
     async fn connect(&mut self) -> Result<(), ClientError> {
-        let after = self.parser.last_id.as_deref().unwrap_or_default();
+        let after = self.decoder.last_event_id().map_or("", |id| id);
         let path = format!("/events?after={}", percent_encode(after));
         let endpoint = resolve(self.base).await?;
         let request = async {

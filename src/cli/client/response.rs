@@ -12,7 +12,7 @@ use hyper::header::{CACHE_CONTROL, CONTENT_TYPE, HeaderName, X_CONTENT_TYPE_OPTI
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-use super::array_splitter::ArraySplitter;
+use super::json_array::ArrayReader;
 use super::{ClientErrorKind, WRONG_PORT_HELP};
 use crate::term::error::ErrorReport;
 use crate::term::escape;
@@ -57,24 +57,23 @@ pub(super) async fn read_elements<T: DeserializeOwned>(
     mut response: Response<Incoming>,
     mut visit: impl FnMut(T),
 ) -> Result<(), ClientErrorKind> {
-    let mut splitter = ArraySplitter::default();
+    let mut reader = ArrayReader::default();
     let (mut len, mut is_empty) = (0, true);
     while let Some(chunk) = next_chunk(&mut response).await? {
         len += chunk.len();
         if len > ARRAY_LEN_MAX {
             return Err(too_long(ARRAY_LEN_MAX));
         }
-        let elements = splitter.feed(&chunk);
+        let elements = reader.feed(&chunk);
         for element in elements.map_err(|error| unexpected_body(&response, error))? {
-            let element = serde_json::from_slice(&element);
-            visit(element.map_err(|error| unexpected_body(&response, error))?);
+            visit(element);
             is_empty = false;
         }
     }
     if is_empty {
         expect_node_headers(&response)?;
     }
-    let finished = splitter.finish();
+    let finished = reader.finish();
     finished.map_err(|error| unexpected_body(&response, error))
 }
 

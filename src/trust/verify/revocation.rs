@@ -21,6 +21,7 @@ use std::io::Write;
 use std::iter;
 use std::path::{self, Path, PathBuf};
 
+use hex::FromHex;
 use phalanx_common::trim_line;
 
 use super::error::VerifyError;
@@ -263,11 +264,5 @@ fn parse_hash(word: &str) -> Option<Fingerprint> {
         Some(b':') => &word.replace(':', ""),
         _ => word,
     };
-    let is_hash = word.len() == 64 && word.bytes().all(|byte| byte.is_ascii_hexdigit());
-    let digit = |at: usize| u8::from_str_radix(word.get(at..at + 2)?, 16).ok();
-    let mut bytes = [0; 32];
-    for (index, byte) in bytes.iter_mut().enumerate().filter(|_| is_hash) {
-        *byte = digit(2 * index)?;
-    }
-    is_hash.then(|| Fingerprint::from_bytes(bytes))
+    <[u8; 32]>::from_hex(word).ok().map(Fingerprint::from_bytes)
 }
