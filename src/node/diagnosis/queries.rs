@@ -7,6 +7,14 @@ use phalanx_gossip::member::{MemberId, MemberState, Role};
 use phalanx_gossip::swim::Member;
 
 impl NodeSnapshot {
+    /// Returns whether another member could renew its certificate without this node finding out.
+    /// The new chain can only be fetched over a connection.
+    #[must_use]
+    pub fn may_miss_renewal_of(&self, id: &MemberId) -> bool {
+        id != self.local().id()
+            && (self.is_expired || self.unreachable.is_some() || self.refused_by.contains_key(id))
+    }
+
     pub(super) fn count(&self, filter: impl Fn(&Member) -> bool) -> usize {
         self.members.iter().filter(|member| filter(member)).count()
     }
