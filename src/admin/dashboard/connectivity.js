@@ -2,9 +2,12 @@
 
 const MANY = 16;
 const DOCTOR_TIMEOUT = 35_000;
+// Results turn grey at this age, since a link between two other members can break without this node noticing.
+const RESULT_AGE_MAX = 60_000;
 const SEEN = { alive: ["sees", "●", ""], suspect: ["hears", "?", " as suspect"], dead: ["holds-dead", "✕", " as dead"], left: ["saw-leave", "–", " as left"] };
 
-// The last test: null, `{ isRunning }`, `{ at, error }` or `{ at, pairs, members, lastEvent, changed }`.
+// The last test: null, `{ isRunning }`, `{ at, error }` or `{ at, pairs, members, problems, lastEvent, current, change }`.
+// `current` lists the pairs whose results still stand, and `change` says what has happened since.
 let pairTest = null;
 
 const isLive = ({ state }) => state === "alive" || state === "suspect";
@@ -14,26 +17,41 @@ const livesOf = (members) => new Map(members.filter(isLive).map(({ id, generatio
 
 async function testPairs({ lastEvent }) {
   const pairs = await getJson("doctor", DOCTOR_TIMEOUT);
-  const [{ members }, { last }] = await Promise.all([getJson("topology"), getJson(eventsAfter(lastEvent))]);
-  return { at: nodeClock.at, pairs, members, lastEvent: last, changed: new Set() };
+  const [{ members }, { problems }, { last }] = await Promise.all(["topology", "problems", eventsAfter(lastEvent)].map((path) => getJson(path)));
+  return { at: nodeClock.at, pairs, members, problems, lastEvent: last, current: pairs, change: "" };
 }
 
-// Marks the members that have joined, restarted, died or left since the test. A member stays marked until the next
-// test, since it may die and come back with the same generation.
-function markChangedMembers({ topology, events }) {
-  if (!pairTest?.members) return;
+// Withdraws a result once either member has changed, a pass once a problem appears, and a failure once a problem
+// clears. Results never return, since a member may die and come back with the same generation.
+function withdrawOutdatedResults({ topology, diagnosis, events }) {
+  if (!pairTest?.pairs) return;
+  const changed = changedMembers(topology, events);
+  const [appeared, cleared] = [problemsOnlyIn(diagnosis, pairTest), problemsOnlyIn(pairTest, diagnosis)];
+  pairTest.current = pairTest.current.filter(({ from, to, ok }) => {
+    const concerns = ({ member }) => member === null || member === from || member === to;
+    return !changed.has(from) && !changed.has(to) && !(ok ? appeared : cleared).some(concerns);
+  });
+  if (changed.size) pairTest.change = "Members have changed since then.";
+  else if (appeared.length || cleared.length) pairTest.change ||= "Problems have appeared or cleared since then.";
+}
+
+// Returns the members that have joined, restarted, died or left since the test.
+function changedMembers(topology, events) {
   const [before, after] = [pairTest.members, topology.members].map(livesOf);
-  for (const id of [...before.keys(), ...after.keys()]) {
-    if (before.get(id) !== after.get(id)) pairTest.changed.add(id);
-  }
+  const changed = [...before.keys(), ...after.keys()].filter((id) => before.get(id) !== after.get(id));
   // Polls can miss a death, especially in a hidden tab.
-  for (const { id, kind, member } of events) {
-    if (kind === "MemberDied" && isAfter(id, pairTest.lastEvent)) pairTest.changed.add(member);
-  }
+  const deaths = events.filter(({ id, kind }) => kind === "MemberDied" && isAfter(id, pairTest.lastEvent));
+  return new Set([...changed, ...deaths.map(({ member }) => member)]);
 }
 
-// Returns the results that the matrix may still show.
-const currentResults = () => (pairTest?.pairs ?? []).filter(({ from, to }) => !pairTest.changed.has(from) && !pairTest.changed.has(to));
+// Compares two lists of problems member by member. A problem concerns every pair, which `member: null` stands for, if
+// it names no member or the node can't see beyond it.
+function problemsOnlyIn(one, other) {
+  const split = ({ problems }) => new Map(problems.flatMap(({ code, members }) =>
+    (members.length && code !== "CutOff" ? members : [null]).map((member) => [`${code} ${member}`, { member }])));
+  const known = split(other);
+  return [...split(one)].filter(([key]) => !known.has(key)).map(([, problem]) => problem);
+}
 
 function describeFailure({ from, to, tested, refused, code, meaning, detail }) {
   const what = refused ? `${from} refused a connection from ${to}` : tested ? `${from} to ${to}` : `${from} did not run the test`;
@@ -57,31 +75,34 @@ function verdicts(results) {
 }
 
 // Returns a function that describes how one member sees another as [class, sign, text]. Bad news takes precedence.
-function pairStates({ suspicions }, results) {
+function pairStates({ suspicions }, results, isOld) {
   const accused = new Map(suspicions.map(({ member, by }) => [member, new Set(by)]));
   const tested = verdicts(results);
+  const dated = ([kind, mark, words]) => (isOld ? [`${kind} old`, mark, `${words} (tested over a minute ago)`] : [kind, mark, words]);
   return (from, to) => {
     const pair = tested.get(pairKey(from.id, to.id));
-    if (pair?.failure) return pair.failure;
+    if (pair?.failure) return dated(pair.failure);
     if (accused.get(to.id)?.has(from.id)) return ["suspects", "?", `${from.id} suspects ${to.id}`];
-    if (from.self && !(pair && to.state === "alive")) {
+    if (from.self && !(pair && !isOld && to.state === "alive")) {
       const [kind, mark, as] = SEEN[to.state];
       return [kind, mark, `${from.id} sees ${to.id}${as}`];
     }
-    return pair ? ["verifies", "✓", `${from.id} reaches and trusts ${to.id}`] : ["unknown", "", `${from.id} to ${to.id}: not tested`];
+    return pair ? dated(["verifies", "✓", `${from.id} reaches and trusts ${to.id}`]) : ["unknown", "", `${from.id} to ${to.id}: not tested`];
   };
 }
 
 function drawPairs({ topology }) {
   const members = [...topology.members].sort((a, b) => byName(a.id, b.id));
   const known = members.map(({ id, state, self }) => ({ id, state, self }));
-  const results = currentResults();
+  const results = pairTest?.current ?? [];
+  const isOld = results.length > 0 && nodeNow() - pairTest.at > RESULT_AGE_MAX;
   byId("matrix").classList.toggle("many", members.length > MANY);
-  draw("matrix", [known, topology.suspicions, results], () => matrix(members, pairStates(topology, results)));
+  draw("matrix", [known, topology.suspicions, results, isOld], () => matrix(members, pairStates(topology, results, isOld)));
   // A disabled button would lose the focus.
   byId("check-pairs").setAttribute("aria-disabled", pairTest?.isRunning ?? false);
   setText("check-result", describeTest());
   drawFailedPairs(pairTest?.pairs ?? []);
+  byId("failed-pairs").classList.toggle("stale", isOld || results.every(({ ok }) => ok));
 }
 
 function describeTest() {
@@ -89,7 +110,7 @@ function describeTest() {
   if (pairTest.isRunning) return "Testing …";
   const at = clock(pairTest.at);
   if (pairTest.error) return `The test could not run at ${at} (${pairTest.error}).`;
-  return describeResults(pairTest, at) + (pairTest.changed.size ? " Members have changed since then." : "");
+  return `${describeResults(pairTest, at)} ${pairTest.change}`.trim();
 }
 
 // Describes the test as it ran, regardless of what has happened since.

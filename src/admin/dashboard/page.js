@@ -65,7 +65,7 @@ async function refresh() {
   }
   if (isBack && pairTest?.error) pairTest = null;
   Object.assign(view, { topology, refusals, diagnosis, events: addEvents(view.events, recent), lastEvent: recent.last });
-  markChangedMembers(view);
+  withdrawOutdatedResults(view);
   lastResponse = nodeClock.at;
 }
 
@@ -86,7 +86,7 @@ function lock(problem = describeRejection()) {
   setText("verdict", "Token required");
   byId("attention").replaceChildren();
   setText("cluster", "");
-  setText("reachability", "");
+  clearStatuses();
   byId("panels").hidden = true;
   drawn.clear();
   drawLink("");

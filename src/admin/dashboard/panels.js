@@ -60,7 +60,7 @@ function cells(member, link, certificates, accusers, isStale) {
     cell("Connection", null, ...(connections.length ? [el("small", { title: tls?.cipher_suite }, tls ? `TLS 1.3, ${tls.key_exchange}` : "plaintext")] : [])),
     cell("Address", null, el("span", { class: "address" }, member.address), member.udp_unreachable ? el("small", {}, " no UDP") : null),
   ];
-  if (certificates.size) found.splice(4, 0, cell("Certificate", { act: "bad", watch: "poor" }[certificate?.level], ...(certificate ? [el("b", {}, certificate.label ?? certificate.left)] : [])));
+  if (certificates.size) found.splice(4, 0, cell("Certificate", { act: "bad", watch: "poor", stale: "stale" }[certificate?.level], ...(certificate ? [el("b", {}, certificate.label ?? certificate.left)] : [])));
   return found;
 }
 
@@ -98,7 +98,8 @@ const MEMBER_CERTIFICATE = { MemberCertificateExpired: "expired", CertificateExp
 function allCertificates({ certificates, diagnosis, topology }) {
   const sorted = [...(certificates?.members ?? [])].sort((a, b) => a.not_after.localeCompare(b.not_after) || byName(a.member, b.member));
   return sorted.map((certificate) => {
-    const { member } = certificate;
+    const { member, stale } = certificate;
+    if (stale) return { ...certificate, level: "stale", label: "unknown" };
     const concerns = ({ code, members }) => (code in OWN_CERTIFICATE ? member === topology.observer : code in MEMBER_CERTIFICATE && members.includes(member));
     const { code, severity } = diagnosis.problems.find(concerns) ?? {};
     return { ...certificate, level: SEVERITY[severity] ?? "calm", label: OWN_CERTIFICATE[code] ?? MEMBER_CERTIFICATE[code], left: timeLeft(certificate) };
@@ -115,6 +116,7 @@ function drawCertificates(view) {
         return el("li", { class: level, "data-member": member },
           el("span", { class: "days" }, label ?? `${left} left`), el("b", {}, member),
           el("span", { class: "bar", "aria-hidden": "true" }, bar),
+          level === "stale" ? el("small", {}, "This node can't learn of renewals at the moment. The last certificate it saw was:") : null,
           el("small", {}, `${subject}, valid until ${clock(not_after)}`),
           el("small", {}, hosts.length ? `signed by ${issuer}, for ${hosts.join(", ")}` : `signed by ${issuer}`));
       }))

@@ -21,17 +21,31 @@ const REACHABILITY = {
   unknown: "unknown, since this node has yet to hear from its cluster",
 };
 
-function drawCluster({ topology: { cluster: { name, origin, formed }, tls, reachability } }) {
+function describeQuorum(quorum) {
+  if (!quorum) return "Quorum: not tracked, since this node isn't a voter in its own configuration";
+  const { status, responding, voters } = quorum;
+  if (status === "unknown") return `Quorum unknown: still probing ${voters} voters`;
+  return `Quorum: in the ${status}: ${responding} of ${voters} voters responding`;
+}
+
+function drawCluster({ topology: { cluster: { name, origin, formed }, tls, reachability, quorum } }) {
   const formation = origin ? `formed ${clock(formed)} (origin id ${origin})` : "not formed yet (no other members seen)";
   setText("cluster", `${name}, ${formation}, TLS ${tls ? "enabled" : "disabled"}`);
   setText("reachability", `Reachability: ${REACHABILITY[reachability]}`);
   byId("reachability").className = reachability;
+  setText("quorum", describeQuorum(quorum));
+  byId("quorum").className = quorum?.status ?? "";
+}
+
+function clearStatuses() {
+  setText("reachability", "");
+  setText("quorum", "");
 }
 
 function drawNoResponse() {
   document.body.dataset.level = SEVERITY.critical;
   document.title = "(!) No response – Phalanx";
   setText("verdict", "The node is not responding");
-  setText("reachability", "");
+  clearStatuses();
   draw("attention", null, () => []);
 }

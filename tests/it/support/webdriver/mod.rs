@@ -37,6 +37,10 @@ impl Viewport {
         width: 1280,
         height: 1240,
     };
+    pub(crate) const LAPTOP: Self = Self {
+        width: 1280,
+        height: 600,
+    };
     pub(crate) const PHONE: Self = Self {
         width: 390,
         height: 844,

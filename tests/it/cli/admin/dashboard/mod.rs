@@ -1,6 +1,7 @@
 //! Tests the dashboard in a real browser, against running brokers.
 
 mod event_search;
+mod old_results;
 mod updates;
 
 use std::fs;
@@ -83,6 +84,41 @@ fn browser_dashboard_shows_joins_refusals_and_deaths() {
     assert_accessible(&page);
     assert_no_external_requests(&page, &fixture);
     assert_disconnect_is_shown(&page, brokers);
+}
+
+#[ignore = "slow; run by `.ci/run book`"]
+#[test]
+fn browser_dashboard_shows_quorum_in_the_words_of_status() {
+    let Some(page) = BrowserPage::open() else {
+        return;
+    };
+    let fixture = BrokerFixture::new(3);
+    let wait_for_quorum = |words: &str| {
+        page.wait_for("#quorum", words);
+        wait_until("`phalanx status` agrees", TIMEOUT, || {
+            let (_, status, _) = fixture.run_admin(0, &["status"]);
+            let is_same = status.contains(&format!("quorum    {words}\n"));
+            is_same.then_some(()).ok_or(status)
+        });
+    };
+    let mut brokers = fixture.start_cluster(&[const { BrokerSecurity::Plain }; 3]);
+    visit(&page, &fixture);
+    wait_for_quorum("in the majority: 3 of 3 voters responding");
+    brokers.truncate(1);
+    wait_for_quorum("in the minority: 1 of 3 voters responding");
+    page.assert_readable();
+
+    drop(brokers);
+    page.wait_for("#verdict", "The node is not responding");
+    assert_eq!(page.text("#quorum"), "");
+
+    let args = format!(
+        "gateway --id web --bind 127.0.0.1:0 --management-port {}",
+        fixture.admin_port(0)
+    );
+    let mut command = phalanx(&[]);
+    let _gateway = ChildProcess::spawn("web", command.args(args.split(' ')), fixture.directory());
+    wait_for_quorum("not tracked, since this node isn't a voter in its own configuration");
 }
 
 #[ignore = "slow; run by `.ci/run book`"]
@@ -682,8 +718,6 @@ fn browser_dashboard_matrix_agrees_with_doctor() {
     page.press(ENTER);
     page.wait_for("#check-result", "2 of 4 pairs failed");
     assert!(page.has_focus("#check-pairs"));
-    brokers[2].signal("CONT");
-    page.wait_for("#verdict", "All 3 members are alive");
     let red = cells(&page, "fails");
     assert_eq!(red.len(), failed.len(), "{red:?}");
     for (cell, failure) in red.iter().zip(&failed) {
@@ -692,6 +726,11 @@ fn browser_dashboard_matrix_agrees_with_doctor() {
     }
     page.wait_for("#failed-pairs", "2 did not run the test: ");
     page.assert_readable();
+
+    brokers[2].signal("CONT");
+    page.wait_for("#verdict", "All 3 members are alive");
+    wait_for_cells(&page, "fails", &[]);
+    page.wait_for("#check-result", "appeared or cleared since");
 }
 
 #[ignore = "slow; run by `.ci/run book`"]

@@ -84,6 +84,7 @@ fn browser_dashboard_holds_long_member_list_still() {
     visit(&page, &fixture);
     page.wait_for("#verdict", "All 22 members are alive");
     assert_headings_are_whole(&page);
+    assert_member_headings_stay_in_view(&page);
 
     // The list scrolls on a desktop, whereas the whole page does on a phone.
     for viewport in [Viewport::DESKTOP, Viewport::PHONE] {
@@ -119,6 +120,16 @@ fn browser_dashboard_holds_long_member_list_still() {
             }
         }
     }
+}
+
+fn assert_member_headings_stay_in_view(page: &BrowserPage) {
+    let heading = page.run(
+        "const list = members.parentNode;
+        list.scrollTop = list.scrollHeight;
+        const { x, y } = list.getBoundingClientRect();
+        return document.elementFromPoint(x + 20, y + 10).textContent",
+    );
+    assert_eq!(heading, "Member");
 }
 
 fn assert_headings_are_whole(page: &BrowserPage) {
@@ -160,6 +171,62 @@ fn browser_dashboard_keeps_selection_while_refusal_repeats() {
     let refusals = broker.events("Refused");
     let latest = refusals.last().unwrap()["correlation"].as_str().unwrap();
     page.wait_for("#refusals .correlation", latest);
+}
+
+#[ignore = "slow; run by `.ci/run book`"]
+#[test]
+fn browser_dashboard_holds_each_panel_still_while_another_resizes() {
+    let Some(page) = BrowserPage::open() else {
+        return;
+    };
+    let fixture = BrokerFixture::new(2);
+    let _broker = fixture.start_with(0, &fixture.certificates()[0], &[]);
+    visit(&page, &fixture);
+    page.wait_for("#timeline", "is ready");
+    let change_keys = |method: &str, expected: &str| {
+        page.run(&format!(
+            "for (let key = 0; key < 15; key++) fetch(`metadata/${{key}}`, {{ method: '{method}', body: 'x'.repeat(150) }})"
+        ));
+        page.wait_for("#metadata", expected);
+    };
+    let add_keys = || change_keys("PUT", "15 keys");
+    let remove_keys = || change_keys("DELETE", "No metadata yet");
+    let assert_stays_put = |selector: &str, change: &dyn Fn()| {
+        let top = || {
+            let script =
+                format!("return document.querySelector({selector:?}).getBoundingClientRect().top");
+            page.run(&script).as_f64().unwrap()
+        };
+        let before = top();
+        change();
+        let after = top();
+        assert!(
+            (after - before).abs() <= 3.0,
+            "{selector} moved from {before} to {after}"
+        );
+    };
+
+    for viewport in [Viewport::LAPTOP, Viewport::PHONE] {
+        page.emulate("light", viewport);
+        // Scrolling to the last panel leaves no room below it for the page to shrink into.
+        for panel in ["#timeline-title", "#certificates-title"] {
+            for change in [&add_keys as &dyn Fn(), &remove_keys] {
+                page.run(&format!(
+                    "document.querySelector({panel:?}).scrollIntoView()"
+                ));
+                assert_stays_put(panel, change);
+            }
+        }
+    }
+
+    // The pointer shows what is being read, even if another panel takes up more of the window.
+    page.emulate("light", Viewport::LAPTOP);
+    let spot = page.locate("#certificates li");
+    page.drag("mouse", spot, spot);
+    assert_stays_put("#certificates-title", &|| {
+        fixture.start_with(1, &BrokerSecurity::Plain, &[0]).wait();
+        page.wait_for("#refusals", "Search");
+    });
 }
 
 /// A browser allows six connections to a server, across all of its tabs.
