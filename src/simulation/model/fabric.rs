@@ -97,16 +97,19 @@ impl<Arrival> NetworkFabric<Arrival> {
         self.links.insert((from, to), link);
     }
 
-    /// Adds a rule, which applies after all existing rules.
+    /// Adds a rule, which applies after all existing rules. The transcript calls it `name`, or
+    /// describes it if there is none.
     pub(crate) fn add_rule(
         &mut self,
         now: Timestamp,
         rule: FaultRule,
+        name: Option<&str>,
         transcript: &mut Transcript,
     ) -> RuleId {
         let id = RuleId(self.next_rule_id);
         self.next_rule_id += 1;
-        let text = rule.describe(&|node| transcript.name_of(node)).into();
+        let describe = || rule.describe(&|node| transcript.name_of(node)).into();
+        let text = name.map_or_else(describe, Box::from);
         transcript.push(TranscriptEntry::Fault {
             at: now,
             fault: id,

@@ -1,6 +1,5 @@
 //! Node ids, and the sets of nodes and links that fault rules apply to.
 
-use std::borrow::Borrow;
 use std::collections::BTreeSet;
 
 /// Identifies a node in a simulated network.
@@ -195,18 +194,32 @@ pub(crate) fn components(
 /// Looks up a node's name.
 pub(crate) type NodeNameFn<'n> = &'n dyn Fn(NodeId) -> &'n str;
 
-/// Descriptions are truncated after this many names.
+/// Longer lists of names are compressed into ranges or abbreviated.
 const NAMES_MAX: usize = 8;
 
-/// Lists nodes by name. Long lists use ranges such as `n1..n45`, as scenarios do.
+/// Lists every node by name. Long lists use ranges such as `n1..n45`, as scenarios do.
 pub(crate) fn list_names<'n>(names: impl IntoIterator<Item = &'n str>) -> String {
-    let mut names: Vec<_> = names.into_iter().collect();
+    name_ranges(names.into_iter().collect()).join(", ")
+}
+
+/// Like [`list_names`], but cuts a long list short and gives the number of nodes instead.
+pub(crate) fn abbreviate_names<'n>(names: impl IntoIterator<Item = &'n str>) -> String {
+    let names: Vec<_> = names.into_iter().collect();
+    let count = names.len();
+    let ranges = name_ranges(names);
+    match ranges.len() {
+        ..=NAMES_MAX => ranges.join(", "),
+        _ => format!("{}, … ({count})", ranges[..NAMES_MAX].join(", ")),
+    }
+}
+
+fn name_ranges(mut names: Vec<&str>) -> Vec<String> {
     if names.len() <= NAMES_MAX {
-        return names.join(", ");
+        return names.into_iter().map(str::to_owned).collect();
     }
     let number = |name: &str| name.strip_prefix('n')?.parse::<u32>().ok();
     names.sort_by_key(|name| number(name));
-    let ranges = names
+    names
         .chunk_by(|one, next| {
             number(one)
                 .zip(number(next))
@@ -215,19 +228,8 @@ pub(crate) fn list_names<'n>(names: impl IntoIterator<Item = &'n str>) -> String
         .map(|run| match run {
             [first, .., last] => format!("{first}..{last}"),
             _ => run.concat(),
-        });
-    join_truncated(&ranges.collect::<Vec<_>>(), ", ", names.len())
-}
-
-/// Joins `items`, giving the total number of nodes if some must be left out.
-fn join_truncated(items: &[impl Borrow<str>], separator: &str, nodes: usize) -> String {
-    match items.len() {
-        ..=NAMES_MAX => items.join(separator),
-        _ => format!(
-            "{}{separator}… ({nodes})",
-            items[..NAMES_MAX].join(separator)
-        ),
-    }
+        })
+        .collect()
 }
 
 impl LinkSet {
@@ -245,7 +247,7 @@ impl LinkSet {
                 let alone: Vec<_> = one.0.intersection(&other.0).copied().map(name).collect();
                 let mut sides = vec![
                     of(&NodeSet(&one.0 - &other.0)),
-                    join_truncated(&alone, " | ", alone.len()),
+                    alone.join(" | "),
                     of(&NodeSet(&other.0 - &one.0)),
                 ];
                 sides.retain(|side| !side.is_empty());
@@ -321,7 +323,7 @@ mod tests {
     }
 
     #[test]
-    fn link_set_description_truncates_long_lists() {
+    fn link_set_description_names_every_node() {
         const NAMES: [&str; 10] = ["a", "b", "c", "d", "e", "f", "g", "h", "i", "j"];
         let set = |range: std::ops::Range<u32>| range.map(NodeId).collect::<NodeSet>();
         let groups = [set(0..2), set(2..4)].into_iter().collect();
@@ -330,11 +332,12 @@ mod tests {
             (LinkSet::Into(set(0..8)), "into a, b, c, d, e, f, g, h"),
             (
                 LinkSet::OutOf(set(0..10)),
-                "out of a, b, c, d, e, f, g, h, … (10)",
+                "out of a, b, c, d, e, f, g, h, i, j",
             ),
             (LinkSet::Pairs([(A, B), (C, A)].into()), "on a → b, c → a"),
         ] {
             assert_eq!(path.describe(&|node| NAMES[node.index()]), expected);
         }
+        assert_eq!(abbreviate_names(NAMES), "a, b, c, d, e, f, g, h, … (10)");
     }
 }

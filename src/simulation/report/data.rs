@@ -4,12 +4,12 @@
 //! were added.
 
 use std::cmp::Reverse;
-use std::collections::HashMap;
 use std::time::Duration;
 
 use serde_json::{Value, json};
 
 use super::impact::{FaultImpact, millis};
+use super::lines::{Omission, lines, share_phrases};
 use super::refusals::{refused_joins, timeline_rows};
 use super::timeline::{ChartSeries, entries_until, micros};
 use crate::model::nodes::NodeId;
@@ -17,8 +17,6 @@ use crate::scenario::{ExpectationLine, FailedRule, FaultSpan, ScenarioFailure, T
 use crate::transcript::{FaultPhase, PacketOutcome, Transcript, TranscriptEntry};
 use phalanx_common::{escape_line, needs_escaping};
 
-/// The maximum number of lines in the report's event list. The report notes when any were omitted.
-const LINES_MAX: usize = 20_000;
 /// The maximum number of messages in a report. The report notes when any were omitted.
 const MESSAGES_MAX: usize = 200_000;
 /// The largest cluster whose lanes stay in node order.
@@ -59,29 +57,19 @@ pub struct HtmlReportMeta<'a> {
     pub shown_until: Option<Duration>,
     /// Whether to link to an `index.html` in the same directory.
     pub has_index: bool,
-}
-
-/// A line in the report's transcript.
-struct Line {
-    at: u64,
-    /// The line's CSS class.
-    mark: &'static str,
-    text: String,
-    /// The index of the network fault that the line is about.
-    fault: Option<usize>,
+    /// The name of the file in the same directory that contains the whole transcript, as returned by
+    /// [`write_long_transcript`](super::write_long_transcript).
+    pub transcript_file: Option<String>,
 }
 
 pub(super) fn data(transcript: &Transcript, meta: &HtmlReportMeta<'_>) -> Value {
     let end = run_length(transcript, meta);
     let entries = entries_until(transcript, micros(end));
-    // Faults that were planned for later never happened.
-    let node_faults: Vec<_> = meta
-        .fault_spans
-        .iter()
-        .filter(|it| it.from <= end.min(meta.duration))
-        .collect();
+    let faults = fault_spans(transcript, meta);
     let series = ChartSeries::new(transcript, micros(end));
-    let (lines, total_lines) = lines(transcript, entries, meta);
+    let omission = Omission::of(transcript, entries);
+    let skipped = omission.map_or(0, |it| it.count);
+    let lines: Vec<_> = lines(transcript, entries, &faults, meta.failure, skipped).collect();
     let (phrases, lines) = share_phrases(&lines);
     let (messages, total_messages) = messages(transcript, entries);
     let mut refusals = refused_joins(transcript);
@@ -105,7 +93,7 @@ pub(super) fn data(transcript: &Transcript, meta: &HtmlReportMeta<'_>) -> Value 
         })),
         "nodes": transcript.names().collect::<Vec<_>>(),
         "tls": meta.tls.map(|tls| tls.to_string()),
-        "faults": fault_spans(transcript, entries, &node_faults, end),
+        "faults": faults.iter().map(fault_json).collect::<Vec<_>>(),
         "impacts": timeline_rows(meta.impacts, &refusals),
         "activities": series.activities,
         "statuses": series.statuses,
@@ -113,14 +101,15 @@ pub(super) fn data(transcript: &Transcript, meta: &HtmlReportMeta<'_>) -> Value 
         "shown_until": meta.shown_until.map(micros),
         "has_index": meta.has_index,
         "lanes": series.views.lanes,
-        "lane_order": lane_order(transcript, &node_faults, &series),
+        "lane_order": lane_order(transcript, node_faults(meta, end), &series),
         "observers": series.views.observers,
         "curve": series.views.convergence,
         "merge_window": series.views.merge_window,
         "phrases": phrases,
         // Each entry is `[time, mark, indices into the phrases, index into the faults or null]`.
         "entries": lines,
-        "entries_total": total_lines,
+        "omitted": omission,
+        "transcript_file": meta.transcript_file,
         // Each message is `[time, sender, recipient, kind, bytes, arrival time or "lost" or "held"]`.
         "messages": messages,
         "messages_total": total_messages,
@@ -131,7 +120,7 @@ pub(super) fn data(transcript: &Transcript, meta: &HtmlReportMeta<'_>) -> Value 
 
 /// Returns when the run stopped. Expectations are checked periodically, so the transcript may
 /// continue briefly after a failure, but the report doesn't.
-fn run_length(transcript: &Transcript, meta: &HtmlReportMeta<'_>) -> Duration {
+pub(super) fn run_length(transcript: &Transcript, meta: &HtmlReportMeta<'_>) -> Duration {
     if let Some(failure) = meta.failure {
         return failure.at;
     }
@@ -168,16 +157,21 @@ fn expectations(meta: &HtmlReportMeta<'_>) -> Vec<Value> {
         .collect()
 }
 
-/// Lists the transcript's network faults by id, followed by `node_faults`. A fault that outlasted
-/// the run has no end time.
-fn fault_spans(
-    transcript: &Transcript,
-    entries: &[TranscriptEntry],
-    node_faults: &[&FaultSpan],
+/// Returns the planned node faults that had begun by `end`.
+fn node_faults<'a>(
+    meta: &'a HtmlReportMeta<'_>,
     end: Duration,
-) -> Vec<Value> {
+) -> impl Iterator<Item = &'a FaultSpan> {
+    let end = end.min(meta.duration);
+    meta.fault_spans.iter().filter(move |it| it.from <= end)
+}
+
+/// Lists the network faults, followed by the node faults. A fault that outlasted the run has no end
+/// time.
+pub(super) fn fault_spans(transcript: &Transcript, meta: &HtmlReportMeta<'_>) -> Vec<FaultSpan> {
+    let end = run_length(transcript, meta);
     let mut spans = Vec::new();
-    for entry in entries {
+    for entry in entries_until(transcript, micros(end)) {
         let TranscriptEntry::Fault { at, fault, phase } = entry else {
             continue;
         };
@@ -192,25 +186,29 @@ fn fault_spans(
             FaultPhase::Ends => spans[fault.0].to = Some(at),
         }
     }
+    // A fault with several effects, such as loss and latency, has a rule for each.
+    spans.dedup();
+    spans.extend(node_faults(meta, end).map(|span| FaultSpan {
+        to: span.to.filter(|to| *to <= end),
+        ..span.clone()
+    }));
     spans
-        .iter()
-        .chain(node_faults.iter().copied())
-        .map(|span| {
-            json!({
-                "text": span.text,
-                "from": micros(span.from),
-                "to": span.to.filter(|to| *to <= end).map(micros),
-                "nodes": span.nodes.iter().map(|node| node.index()).collect::<Vec<_>>(),
-            })
-        })
-        .collect()
+}
+
+fn fault_json(span: &FaultSpan) -> Value {
+    json!({
+        "text": span.text,
+        "from": micros(span.from),
+        "to": span.to.map(micros),
+        "nodes": span.nodes.iter().map(|node| node.index()).collect::<Vec<_>>(),
+    })
 }
 
 /// Orders the nodes from top to bottom. A large cluster starts with the nodes that a majority saw
 /// as dead, and is otherwise sorted by how many of each node's links the faults affect.
-fn lane_order(
+fn lane_order<'a>(
     transcript: &Transcript,
-    node_faults: &[&FaultSpan],
+    node_faults: impl Iterator<Item = &'a FaultSpan>,
     series: &ChartSeries,
 ) -> Vec<usize> {
     let count = transcript.names().len();
@@ -220,7 +218,7 @@ fn lane_order(
     }
     let nodes = || (0..).map(NodeId).take(count);
     let mut affected = vec![0; count];
-    for node in node_faults.iter().flat_map(|span| &span.nodes) {
+    for node in node_faults.flat_map(|span| &span.nodes) {
         affected[node.index()] += count - 1;
     }
     for entry in transcript.entries() {
@@ -239,81 +237,6 @@ fn lane_order(
     };
     order.sort_by_cached_key(|node| Reverse((has_died(*node), affected[*node])));
     order
-}
-
-/// Returns the event list and its untruncated length. If the list is too long, the oldest view
-/// changes and log lines are dropped.
-fn lines(
-    transcript: &Transcript,
-    entries: &[TranscriptEntry],
-    meta: &HtmlReportMeta<'_>,
-) -> (Vec<Line>, usize) {
-    let mut entries: Vec<_> = entries.iter().collect();
-    entries.retain(|entry| !matches!(entry, TranscriptEntry::Sent(_)));
-    let total = entries.len();
-    let mut surplus = total.saturating_sub(LINES_MAX);
-    entries.retain(|entry| {
-        let is_left_out = surplus > 0
-            && matches!(
-                entry,
-                TranscriptEntry::Change(_) | TranscriptEntry::Log { .. }
-            );
-        surplus -= usize::from(is_left_out);
-        !is_left_out
-    });
-    let line = |entry: &TranscriptEntry| {
-        let at = micros(transcript.elapsed(entry.at()));
-        let (mark, fault) = match entry {
-            TranscriptEntry::Fault { fault, .. } => ("fault", Some(fault.0)),
-            TranscriptEntry::Log { .. } => ("log", None),
-            TranscriptEntry::Violation { .. } => ("violation", None),
-            _ => ("", None),
-        };
-        let text = transcript.describe_entry(entry);
-        Line {
-            at,
-            mark,
-            text,
-            fault,
-        }
-    };
-    let mut lines: Vec<_> = entries.into_iter().map(line).collect();
-    // The transcript records invariant violations but not failed expectations.
-    if let Some(failure) = meta.failure
-        && lines.iter().all(|line| line.mark != "violation")
-    {
-        lines.push(Line {
-            at: micros(failure.at),
-            mark: "violation",
-            text: format!("!! {}: {}", failure.rule, failure.message),
-            fault: None,
-        });
-    }
-    (lines, total)
-}
-
-/// Splits the lines at their punctuation and stores each distinct phrase once. View changes make up
-/// most of a large report, and this shrinks them to about a third.
-fn share_phrases(lines: &[Line]) -> (Vec<&str>, Vec<Value>) {
-    let mut phrases = Vec::new();
-    let mut indices = HashMap::new();
-    let mut rows = Vec::new();
-    for Line {
-        at,
-        mark,
-        text,
-        fault,
-    } in lines
-    {
-        let parts = text.split_inclusive([':', ',', '(']).map(|phrase| {
-            *indices.entry(phrase).or_insert_with(|| {
-                phrases.push(phrase);
-                phrases.len() - 1
-            })
-        });
-        rows.push(json!([at, mark, parts.collect::<Vec<_>>(), fault]));
-    }
-    (phrases, rows)
 }
 
 /// Returns the most recent messages and the total number sent.

@@ -18,31 +18,39 @@
 //! | `views` | the running totals behind the lanes and the curve |
 //! | `series` | step functions, and merging their changes |
 //! | `data` | the JSON data embedded in the page |
+//! | `lines` | the transcript's lines, and which of them fit into the page |
 //! | `index` | the page that links to several reports |
 //! | `page.html`, `page.css`, `page.js` | the page itself |
 
 mod data;
 mod impact;
 mod index;
+mod lines;
 mod refusals;
 mod series;
 mod sweep;
 mod timeline;
 mod views;
 
+use std::fs::{self, File};
+use std::io::{self, BufWriter, ErrorKind, Write};
+use std::path::Path;
+
 use super::transcript::Transcript;
 pub use data::HtmlReportMeta;
-use data::data;
+use data::{data, fault_spans, run_length};
 pub use impact::{EarlyDetection, FaultImpact, OverlappingFault, fault_impacts};
 #[doc(hidden)]
 pub use index::{
     EarlierReport, IndexedRun, index_page, is_failure_page, is_index_page, unfinished_index_item,
     unfinished_index_page,
 };
+use lines::{Omission, lines};
 use phalanx_common::escape_line;
 pub use refusals::{RefusedJoins, TimelineRow, refused_joins, timeline_rows};
 #[doc(hidden)]
 pub use sweep::summarize_impacts;
+use timeline::{entries_until, micros};
 
 /// Renders a run as an HTML page.
 #[must_use]
@@ -57,6 +65,35 @@ pub fn page(transcript: &Transcript, meta: &HtmlReportMeta<'_>) -> String {
         .replace("{style}", include_str!("page.css"))
         .replace("{script}", include_str!("page.js"))
         .replace("{data}", &json)
+}
+
+/// Saves the whole transcript as text next to the report at `page`, if it is too long for the report
+/// itself. Returns the name for [`HtmlReportMeta::transcript_file`].
+///
+/// # Errors
+///
+/// Returns an error if the file can't be written, or if an earlier run's can't be removed.
+pub fn write_long_transcript(
+    page: &Path,
+    transcript: &Transcript,
+    meta: &HtmlReportMeta<'_>,
+) -> io::Result<Option<String>> {
+    let path = page.with_extension("transcript.txt");
+    let entries = entries_until(transcript, micros(run_length(transcript, meta)));
+    if Omission::of(transcript, entries).is_none() {
+        return match fs::remove_file(&path) {
+            Err(error) if error.kind() != ErrorKind::NotFound => Err(error),
+            _ => Ok(None),
+        };
+    }
+    let mut file = BufWriter::new(File::create(&path)?);
+    let faults = fault_spans(transcript, meta);
+    for line in lines(transcript, entries, &faults, meta.failure, 0) {
+        let (secs, micros) = (line.at / 1_000_000, line.at % 1_000_000);
+        writeln!(file, "{secs:>5}.{micros:06} {}", escape_line(&line.text))?;
+    }
+    file.flush()?;
+    Ok(path.file_name().map(|name| name.to_string_lossy().into()))
 }
 
 /// Escapes a line of text for HTML, including braces, which the templates use for placeholders.

@@ -4,14 +4,15 @@ const byId = (id) => document.getElementById(id);
 const svgSpace = document.querySelector("svg").namespaceURI;
 /* Everything that the reader can change. It is mirrored in the URL fragment. */
 const view = {};
-const messagesDrawn = 3000, linesShown = 500, impactsShown = 8, spanMin = 10_000, right = 12, curveHeight = 70, letterWidth = 7;
+const messagesDrawn = 3000, linesShown = 500, reactionsShown = 15, impactsShown = 8, spanMin = 10_000, right = 12, curveHeight = 70, letterWidth = 7;
 const states = ["alive", "suspect", "dead", "left", "unknown"];
 /* Where brief states share a pixel, the worst one is painted last. */
 const paintOrder = ["alive", "unknown", "down", "left", "suspect", "dead"];
-/* Nothing is drawn smaller than `sliver` pixels, and the pointer picks up brief events within `reach` pixels. */
-const sliver = 2, reach = 4;
+/* Nothing is drawn smaller than `sliver` pixels, or `finalSliver` at the very end of the run. The pointer picks up brief
+   events within `reach` pixels, which must cover the whole of either mark. */
+const sliver = 2, finalSliver = 6, reach = finalSliver + 1;
 /* Faults spread over this many rows to make room for their labels. Beyond that, only bars that would collide open a row. */
-const labelledRows = 8, faultHeight = 16;
+const labelledRows = 8, faultHeight = 16, labelLettersMax = 70;
 /* Each lane starts with a strip that shows whether the node is running. In a small cluster, a row per observer follows. */
 const showsObservers = data.observers.length > 1, rowHeight = 14, activityHeight = 6, laneGap = 8;
 /* Each kind of status that nodes report about themselves gets a strip under every lane. */
@@ -175,7 +176,8 @@ function faultBars(x) {
     if (previous && previous.end > start && (previous.to ?? Infinity) <= from) {
       Object.assign(previous, { to, end, times: previous.times + 1 });
     } else {
-      bars.push({ ...fault, start, end, times: 1 });
+      const label = text.length > labelLettersMax ? `${text.slice(0, text.lastIndexOf(" ", labelLettersMax))} …` : text;
+      bars.push({ ...fault, label, start, end, times: 1 });
       latest.set(key, bars.at(-1));
     }
   }
@@ -187,7 +189,7 @@ function packFaults(x, width) {
   const rows = [];
   for (const bar of faultBars(x)) {
     /* A label moves left if it would run off the chart. */
-    const labelWidth = letterWidth * bar.text.length;
+    const labelWidth = letterWidth * bar.label.length;
     const labelStart = Math.max(4, Math.min(bar.start + 4, width - right - labelWidth));
     const roomy = rows.find((row) => row.at(-1).reserved + 4 <= Math.min(bar.start, labelStart));
     const crowded = roomy || rows.length < labelledRows ? undefined : rows.findLast((row) => row.at(-1).end + 1 <= bar.start);
@@ -243,7 +245,7 @@ function drawFault(svg, geometry, bar, row) {
   const rect = make(svg, "rect", { class: "bar", x, y, width, height: 13, rx: 2 });
   make(rect, "title", {}, `${bar.text}${times}, ${seconds(bar.from)} to ${bar.to === null ? "the end" : seconds(bar.to)}`);
   const letters = lettersIn(bar.labelEnd - bar.labelStart + 1);
-  if (letters >= Math.min(bar.text.length, 20)) make(svg, "text", { x: bar.labelStart, y: y + 11 }, short(bar.text, letters));
+  if (letters >= Math.min(bar.label.length, 20)) make(svg, "text", { class: "label", x: bar.labelStart, y: y + 11 }, short(bar.label, letters));
   const touched = bar.nodes.length ? bar.nodes : [...data.nodes.keys()];
   for (const node of data.nodes.length > 200 ? [] : touched) {
     make(svg, "rect", { class: "band", x, y: geometry.top(node), width, height: geometry.lane });
@@ -342,7 +344,7 @@ function eachSpan(geometry, steps, take) {
     const [start] = step, end = steps[index + 1]?.[0] ?? data.end;
     const from = Math.max(view.from, start), to = Math.min(view.to, end);
     if (from > to || (from === to && start < end)) return;
-    const width = Math.max(start === data.end ? 3 * sliver : sliver, geometry.x(to) - geometry.x(from));
+    const width = Math.max(start === data.end ? finalSliver : sliver, geometry.x(to) - geometry.x(from));
     take(geometry.x(to) - width, width, step);
   });
 }
@@ -369,7 +371,7 @@ function drawMessages(svg, geometry) {
   const inView = data.messages.filter(([at]) => at >= view.from && at <= view.to)
     .filter(([, from, to]) => view.node === null || from === view.node || to === view.node);
   const missing = data.messages_total - data.messages.length;
-  const earlier = missing ? ` (the report omits the first ${missing} messages)` : "";
+  const earlier = missing ? ` (the report omits ${missing} messages sent before ${seconds(data.messages[0][0])})` : "";
   if (inView.length > messagesDrawn) {
     count.textContent = `${inView.length} messages in view${earlier}. Zoom in to fewer than ${messagesDrawn} to draw them.`;
     return;
@@ -479,15 +481,78 @@ function list() {
   const isAbout = (line, fault) => name === null || (fault ? hits(fault, view.node) : line.split(/[^\w.-]+/).includes(name));
   const lines = entries.filter(([at, , line, fault]) => at >= view.from && at <= view.to &&
     (!word || line.toLowerCase().includes(word)) && isAbout(line, fault));
-  /* Keep the lines that led up to the failure. */
-  const showsLast = data.failure && data.failure.at >= view.from && data.failure.at <= view.to;
-  const shown = showsLast ? lines.slice(-linesShown) : lines.slice(0, linesShown);
-  const count = shown.length < lines.length ? `the ${showsLast ? "last" : "first"} ${shown.length}` : shown.length;
-  const more = data.entries_total - data.entries.length;
-  byId("shown").textContent = `Showing ${count} of ${lines.length} lines${name === null ? "" : ` about ${name}`} in this range` +
-    (more > 0 ? ` (the report omits the first ${more} view changes and log lines)` : "");
+  const items = foldLines(lines);
   byId("entries").replaceChildren();
-  for (const [, kind, line] of shown) make(byId("entries"), "li", { class: kind }, line);
+  for (const item of items) byId("entries").append(item);
+  const count = () => {
+    const shown = byId("entries").querySelectorAll("li:not(.folded)").length;
+    byId("shown").textContent = `Showing ${shown} of ${lines.length} lines${name === null ? "" : ` about ${name}`} in this range`;
+  };
+  /* Any click may have unfolded some lines. */
+  byId("entries").onclick = count;
+  count();
+  byId("omitted").hidden = !data.omitted || view.from > data.omitted.until;
+}
+
+/* Returns the list items for `lines`. Faults are always shown, while the stretches between them share `linesShown`. */
+function foldLines(lines) {
+  const stretches = [[]], faults = [];
+  for (const line of lines) {
+    if (line[1] === "fault" || line[1] === "violation") {
+      faults.push(line);
+      stretches.push([]);
+    } else {
+      stretches.at(-1).push(line);
+    }
+  }
+  /* Keep the lines that led up to the failure. Otherwise, keep the first reactions to each fault. */
+  const showsLast = data.failure && data.failure.at >= view.from && data.failure.at <= view.to;
+  const isCrowded = !showsLast && faults.length && lines.length > linesShown;
+  const shareMax = isCrowded ? Math.min(reactionsShown, Math.floor(linesShown / stretches.length)) : linesShown;
+  let room = linesShown;
+  const shares = new Map(stretches.toReversed().map((stretch) => {
+    const share = Math.min(stretch.length, shareMax, room);
+    room -= share;
+    return [stretch, share];
+  }));
+  return stretches.flatMap((stretch, index) =>
+    [...foldStretch(stretch, shares.get(stretch), showsLast), ...faults.slice(index, index + 1).map(lineItem)]);
+}
+
+/* Returns items for the first or last `count` lines, and one that stands for the rest. */
+function foldStretch(lines, count, showsLast) {
+  if (lines.length <= count + 1) return lines.map(lineItem);
+  const split = showsLast ? lines.length - count : count;
+  const [head, tail] = [lines.slice(0, split), lines.slice(split)];
+  return showsLast ? [foldedItem(head, true), ...tail.map(lineItem)] : [...head.map(lineItem), foldedItem(tail, false)];
+}
+
+function lineItem([, kind, line]) {
+  return make(new DocumentFragment(), "li", { class: kind }, line);
+}
+
+function foldedItem(lines, showsLast) {
+  const item = make(new DocumentFragment(), "li", { class: "folded" },
+    `${lines.length} lines from ${seconds(lines[0][0])} to ${seconds(lines.at(-1)[0])} are hidden. `);
+  const label = lines.length <= linesShown + 1 ? "Show them" : `Show the ${showsLast ? "last" : "first"} ${linesShown}`;
+  make(item, "button", { type: "button" }, label).addEventListener("click", () => {
+    const items = foldStretch(lines, linesShown, showsLast);
+    item.replaceWith(...items);
+    /* The button is gone, so the keyboard continues from what replaced it. */
+    items[0].tabIndex = -1;
+    items[0].focus({ preventScroll: true });
+  });
+  return item;
+}
+
+function describeOmission() {
+  if (!data.omitted) return;
+  const note = byId("omitted"), { count, until } = data.omitted;
+  note.append(`To limit its size, this page omits ${count} view changes and log lines from 0 s to ${seconds(until)}, but no faults.`);
+  if (!data.transcript_file) return;
+  note.append(" Every line is in ");
+  make(note, "a", { href: encodeURIComponent(data.transcript_file) }, data.transcript_file);
+  note.append(", next to this page.");
 }
 
 /* Returns the range between two times, clamped to the run. */
@@ -604,5 +669,6 @@ window.addEventListener("hashchange", followAddress);
 
 header();
 legend();
+describeOmission();
 followAddress();
 document.documentElement.dataset.drawn = "yes";

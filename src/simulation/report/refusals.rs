@@ -3,7 +3,7 @@
 use serde::Serialize;
 
 use super::impact::{FaultImpact, format_start, millis};
-use crate::model::nodes::list_names;
+use crate::model::nodes::abbreviate_names;
 use crate::transcript::{RefusalKind, Transcript, TranscriptEntry};
 use phalanx_common::RefusalCode;
 use phalanx_protocol::Event;
@@ -66,7 +66,7 @@ pub struct TimelineRow {
 pub fn timeline_rows(impacts: &[FaultImpact], refusals: &[RefusedJoins]) -> Vec<TimelineRow> {
     let faults = impacts.iter().map(|it| (it.at_ms, it.cause(), it.effect()));
     let joins = refusals.iter().map(|it| {
-        let nodes = list_names(it.nodes.iter().map(String::as_str));
+        let nodes = abbreviate_names(it.nodes.iter().map(String::as_str));
         let cause = format!("{nodes} tried to join");
         (it.at_ms, cause, format!("refused with {}", it.code))
     });

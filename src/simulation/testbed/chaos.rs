@@ -464,7 +464,7 @@ impl Chaos {
             match step.action.clone() {
                 FaultAction::AddRule(number, mut rule) => {
                     rule.links = roster.cover(&rule.links);
-                    let rule = testbed.add_rule(rule);
+                    let rule = testbed.add_named_rule(rule, plan.rule_name(number));
                     if let Some(duration) = plan.rule_duration(number) {
                         testbed.network.lock().set_rule_duration(rule, duration);
                     }

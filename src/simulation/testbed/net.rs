@@ -275,9 +275,10 @@ impl SimNet {
         Some(self.started + at.saturating_since(START))
     }
 
-    pub(super) fn add_rule(&mut self, rule: FaultRule) -> RuleId {
+    /// Adds a rule that the transcript calls `name`, if there is one.
+    pub(super) fn add_rule(&mut self, rule: FaultRule, name: Option<&str>) -> RuleId {
         let now = self.now();
-        self.fabric.add_rule(now, rule, &mut self.transcript)
+        self.fabric.add_rule(now, rule, name, &mut self.transcript)
     }
 
     /// Records that `rule` will be removed `duration` from now.

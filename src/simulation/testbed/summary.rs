@@ -7,7 +7,7 @@ use std::{env, fs, io};
 
 use super::chaos::{fault_line, fault_list, planned_faults};
 use super::failure::Failure;
-use crate::report::{HtmlReportMeta, page};
+use crate::report::{HtmlReportMeta, page, write_long_transcript};
 use crate::scenario::{FailedRule, RunPlan, ScenarioFailure, TimelineEntry};
 use crate::transcript::{Transcript, TranscriptEntry};
 
@@ -143,7 +143,7 @@ impl FailedRun {
             symptom: None,
         };
         let plan = self.chaos_plan.as_ref();
-        let meta = HtmlReportMeta {
+        let mut meta = HtmlReportMeta {
             title: test,
             replay_command,
             failure: Some(&failure),
@@ -161,6 +161,7 @@ impl FailedRun {
             .replace("::", "-")
             .replace(|c: char| !c.is_alphanumeric() && c != '_', "-");
         let file = directory.join(format!("{name}-{seed}.html"));
+        meta.transcript_file = write_long_transcript(&file, &self.transcript, &meta)?;
         fs::write(&file, page(&self.transcript, &meta))?;
         Ok(file)
     }

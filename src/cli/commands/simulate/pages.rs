@@ -15,7 +15,7 @@ use phalanx_common::needs_escaping;
 use phalanx_gossip::wire::hash::short_hash;
 use phalanx_simulation::report::{
     EarlierReport, FaultImpact, HtmlReportMeta, IndexedRun, index_page, is_failure_page,
-    is_index_page, page, unfinished_index_item, unfinished_index_page,
+    is_index_page, page, unfinished_index_item, unfinished_index_page, write_long_transcript,
 };
 use phalanx_simulation::scenario::{RunOutcome, ScenarioCase, SimRunner};
 
@@ -172,7 +172,7 @@ pub(super) fn write_page(
     outcome: &RunOutcome,
     impacts: &[FaultImpact],
 ) -> io::Result<()> {
-    let meta = HtmlReportMeta {
+    let mut meta = HtmlReportMeta {
         title: &case.scenario.name,
         description: &case.scenario.about,
         tls: Some(job.loaded.tls),
@@ -187,7 +187,9 @@ pub(super) fn write_page(
         has_index: job.has_index,
         ..HtmlReportMeta::default()
     };
-    let html = page(runner.network().transcript(), &meta);
+    let transcript = runner.network().transcript();
+    meta.transcript_file = write_long_transcript(file, transcript, &meta)?;
+    let html = page(transcript, &meta);
     let head = format!("<head>\n{}", source_tag(&job.loaded.file));
     fs::write(file, html.replacen("<head>", &head, 1))
 }

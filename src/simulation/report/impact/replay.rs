@@ -160,7 +160,8 @@ impl<'a> Replay<'a> {
         let unrecovered = self.pairs(|pair @ (_, subject)| {
             self.nodes[subject.index()].is_running
                 && !self.sees_alive(pair)
-                && (sides.divide(pair) || self.trackers[index].unrecovered().contains(&pair))
+                && (sides.divide(pair)
+                    || self.causes.get(&pair).is_some_and(|it| it.contains(&index)))
         });
         self.trackers[index].end(now, unrecovered);
         self.disown_shared_pairs(index);
@@ -217,7 +218,7 @@ impl<'a> Replay<'a> {
         }
         self.close_trackers(now);
         for index in &self.open {
-            self.trackers[*index].forget(now, node);
+            self.trackers[*index].forget(node);
         }
     }
 
@@ -243,11 +244,11 @@ impl<'a> Replay<'a> {
         let causes = self.possible_causes(now, change);
         self.record_causes(pair, &causes);
         let credited = causes.first().copied().filter(|_| causes.len() == 1);
-        if let Some(index) = credited
-            && state != MemberState::Left
-            && self.fault(index).affects(observer, subject)
-        {
-            self.trackers[index].blame(now, pair, state);
+        if let Some(index) = credited {
+            if state != MemberState::Left && self.fault(index).affects(observer, subject) {
+                self.trackers[index].blame(now, state);
+            }
+            self.trackers[index].await_recovery(pair);
             self.open.insert(index);
         }
         if !state.is_live() {

@@ -14,8 +14,12 @@ fn simulate(timeline: &str, rest: &str) -> (Vec<FaultImpact>, SimRunner) {
 }
 
 fn simulate_text(text: &str) -> (Vec<FaultImpact>, SimRunner) {
+    simulate_seed(text, 1)
+}
+
+fn simulate_seed(text: &str, seed: u64) -> (Vec<FaultImpact>, SimRunner) {
     let loaded = LoadedScenario::parse(text, Path::new("impact.yaml")).unwrap();
-    let case = loaded.case(1);
+    let case = loaded.case(seed);
     let mut runner = SimRunner::new(&case);
     run(&case, &mut runner);
     let impacts = fault_impacts(&case, runner.network().transcript(), runner.elapsed());
@@ -196,6 +200,33 @@ fn recovery_that_another_fault_blocks_is_credited_to_neither() {
         assert!(!isolate.effect().contains("not recovered"), "{isolate:?}");
         assert_eq!(credits(&isolate).1, [pause.at_ms]);
         assert_eq!(credits(&pause), (vec![], vec![10_000]));
+    }
+}
+
+/// A probe that began during an outage can fail after it, and a node that was cut off spreads its
+/// suspicions to members that the outage never separated.
+#[test]
+fn recovery_time_covers_late_suspicions_or_is_absent() {
+    for outage in ["partition: [n1..n7, n8..n12]", "isolate: n12"] {
+        for earlier in ["", "{at: 6s, link: {latency: 5ms}, for: 2s},"] {
+            let text = format!(
+                "nodes: {{count: 12}}\nduration: 20s\nexpect: {{only_invariants: true}}\n\
+                 timeline: [{earlier} {{at: 10s, {outage}, for: 2300ms}}]"
+            );
+            for seed in 1..=12 {
+                let (impacts, runner) = simulate_seed(&text, seed);
+                let transcript = runner.network().transcript();
+                let recoveries = transcript.changes().filter(|it| {
+                    it.to.state == MemberState::Alive && it.from != Some(MemberState::Alive)
+                });
+                let last = millis(transcript.elapsed(recoveries.last().unwrap().at));
+                let impact = impacts.last().unwrap();
+                if impact.recovered_after_ms.is_some() || impact.overlaps.is_empty() {
+                    let took = last.checked_sub(12_300).map_or(0, |took| took.max(1));
+                    assert_eq!(impact.recovered_after_ms, Some(took), "seed {seed}: {text}");
+                }
+            }
+        }
     }
 }
 

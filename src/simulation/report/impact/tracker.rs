@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::figures::{EarlyDetection, FaultImpact, OverlappingFault, millis};
-use crate::model::nodes::{NodeId, components, list_names};
+use crate::model::nodes::{NodeId, abbreviate_names, components};
 use crate::scenario::PlannedFault;
 use crate::transcript::Transcript;
 use phalanx_gossip::member::MemberState;
@@ -33,7 +33,7 @@ pub(super) struct Tracker<'a> {
     aware_after_ms: BTreeMap<NodeId, u64>,
     /// Pairs in which this fault alone has caused the observer to stop seeing the member as alive.
     unrecovered: BTreeSet<Pair>,
-    /// Whether the recovery also depended on another fault, so that its time would say little.
+    /// Whether the recovery also depended on another fault or an exit, so that its time is unknown.
     is_recovery_shared: bool,
     /// The indices of the faults with which this one shares an effect.
     overlaps: BTreeSet<usize>,
@@ -74,13 +74,17 @@ impl<'a> Tracker<'a> {
     }
 
     /// Credits this fault with a suspicion or death.
-    pub(super) fn blame(&mut self, now: Duration, pair: Pair, state: MemberState) {
+    pub(super) fn blame(&mut self, now: Duration, state: MemberState) {
         let after = self.since_start(now);
         if state == MemberState::Suspect {
             self.impact.suspected_after_ms.get_or_insert(after);
         } else {
             self.impact.first_death_after_ms.get_or_insert(after);
         }
+    }
+
+    /// Extends the recovery to a pair that this fault alone has disrupted.
+    pub(super) fn await_recovery(&mut self, pair: Pair) {
         self.unrecovered.insert(pair);
         self.impact.recovered_after_ms = None;
     }
@@ -90,9 +94,11 @@ impl<'a> Tracker<'a> {
         self.overlaps.extend(others);
     }
 
-    /// Stops waiting for a pair that another fault may also have disrupted.
+    /// Stops waiting for a pair whose recovery no longer depends on this fault alone. If the fault
+    /// has ended, there is no telling when its own recovery was complete.
     pub(super) fn disown(&mut self, pair: Pair) {
-        self.is_recovery_shared |= self.unrecovered.remove(&pair) && self.has_ended();
+        self.unrecovered.remove(&pair);
+        self.is_recovery_shared |= self.has_ended();
     }
 
     /// Records that an observer has lost a member. `is_credited` says whether this fault alone
@@ -123,7 +129,7 @@ impl<'a> Tracker<'a> {
     }
 
     /// Stops waiting for a node whose process has exited.
-    pub(super) fn forget(&mut self, now: Duration, node: NodeId) {
+    pub(super) fn forget(&mut self, node: NodeId) {
         // A node that exits right after its own restart has not recovered.
         if self.fault.stops(node) {
             return;
@@ -142,7 +148,7 @@ impl<'a> Tracker<'a> {
         let pairs = self.unrecovered.iter().copied();
         let obsolete: Vec<_> = pairs.filter(|(a, b)| *a == node || *b == node).collect();
         for pair in obsolete {
-            self.mark_recovered(now, pair);
+            self.disown(pair);
         }
     }
 
@@ -230,7 +236,7 @@ impl<'a> Tracker<'a> {
             nodes,
             out_of,
             after_ms,
-            late: list_names(late.iter().map(|node| transcript.name_of(*node))),
+            late: abbreviate_names(late.iter().map(|node| transcript.name_of(*node))),
         })
     }
 }

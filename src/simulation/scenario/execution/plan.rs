@@ -37,6 +37,8 @@ pub struct RunPlan {
     pub(crate) planned_faults: Vec<PlannedFault>,
     ids: BTreeMap<String, usize>,
     rule_durations: BTreeMap<usize, Duration>,
+    /// The index into `planned_faults` of the fault that each rule belongs to.
+    rule_faults: BTreeMap<usize, usize>,
 }
 
 /// A single step in a plan.
@@ -73,6 +75,7 @@ impl RunPlan {
             planned_faults: Vec::new(),
             ids: BTreeMap::new(),
             rule_durations: BTreeMap::new(),
+            rule_faults: BTreeMap::new(),
         };
         for (number, entry) in scenario.timeline.iter().enumerate() {
             let mut rng = SimRng::new(seed, &format!("entry {number} of the timeline"));
@@ -197,6 +200,11 @@ impl RunPlan {
         self.rule_durations.get(&number).copied()
     }
 
+    /// Returns the name of the fault that a rule belongs to.
+    pub(crate) fn rule_name(&self, number: usize) -> Option<&str> {
+        Some(&self.planned_faults[*self.rule_faults.get(&number)?].text)
+    }
+
     /// Adds the steps for a single occurrence of a fault.
     fn add_fault(
         &mut self,
@@ -238,6 +246,11 @@ impl RunPlan {
         }
         let to = ends_after.map(|ends_after| at + ends_after);
         let fault_span = fault_span(&part.what, &nodes, at, to);
+        for (_, action) in &actions {
+            if let FaultAction::AddRule(rule, _) = action {
+                self.rule_faults.insert(*rule, self.planned_faults.len());
+            }
+        }
         self.planned_faults
             .extend(PlannedFault::new(number, &part.what, &fault_span, &actions));
         if !matches!(actions.first(), None | Some((_, FaultAction::AddRule(..)))) {

@@ -26,6 +26,7 @@ pub struct FaultSpan {
 pub(crate) struct PlannedFault {
     /// The index of the timeline entry it comes from.
     pub(crate) entry: usize,
+    /// The fault's name in timelines, charts and transcripts.
     pub(crate) text: String,
     pub(crate) from: Duration,
     /// When it ends, or `None` if it never does.
@@ -174,8 +175,7 @@ impl PlannedFault {
     }
 }
 
-/// Describes rules in the same words as the transcript. `nodes` must include every node they
-/// mention.
+/// Describes the rules that make up a fault. `nodes` must include every node they mention.
 fn describe_rules(rules: &[FaultRule], nodes: &[NodeId]) -> String {
     let count = nodes.iter().max().map_or(0, |node| node_number(*node));
     let names: Vec<_> = (1..=count).map(|number| format!("n{number}")).collect();

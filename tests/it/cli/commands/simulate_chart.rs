@@ -60,9 +60,11 @@ fn browser_report_shows_the_death_that_failed_the_run() {
 
             let [x, _] = page.locate("#broken-line");
             let [_, y] = page.locate("path.dead");
-            let text = point_at(&page, [x - 2, y]);
-            for expected in ["; n3 is ", "dead by 1 ", "sees n3 as dead"] {
-                assert!(text.contains(expected), "{text:?}: {place}");
+            for left in [2, 6] {
+                let text = point_at(&page, [x - left, y]);
+                for expected in ["; n3 is ", "dead by 1 ", "sees n3 as dead"] {
+                    assert!(text.contains(expected), "{text:?}: {place}");
+                }
             }
         }
     }
@@ -169,14 +171,74 @@ fn browser_report_shows_relevant_faults() {
         );
         let lines = page.text("#entries");
         for (line, is_listed) in [
-            ("fault 0 begins", is_cut),
-            ("fault 0 ends", is_cut),
-            ("fault 1 begins", true),
-            ("fault 1 ends", true),
+            ("fault begins: packets cut", is_cut),
+            ("fault ends: packets cut", is_cut),
+            ("fault begins: packets lost", true),
+            ("fault ends: packets lost", true),
+            ("fault begins: pause n2", false),
         ] {
             assert_eq!(lines.contains(line), is_listed, "{line} for {node}");
         }
     }
+}
+
+#[ignore = "slow; run by `.ci/run book`"]
+#[test]
+fn browser_report_gives_each_fault_one_name() {
+    let Some((page, dir)) = open_browser() else {
+        return;
+    };
+    let numbered = |first| {
+        let names = (first..=20).step_by(2).map(|number| format!("n{number}"));
+        names.collect::<Vec<_>>().join(", ")
+    };
+    let (odd, even) = (numbered(1), numbered(2));
+    let scenario = format!(
+        "nodes: {{count: 20}}
+duration: 102s
+timeline:
+  - {{at: 5s, isolate: n1, for: 40s}}
+  - {{at: 50s, partition: [[{odd}], [{even}]], for: 1s}}
+  - {{at: 60s, link: {{loss: 1%, latency: 2ms}}, for: 1s}}
+  - {{at: 70s, pause: n2, for: 1s}}
+  - {{at: 100500ms, inject: {{to: n3, kind: random}}}}
+  - {{at: 101s, metadata: {{nodes: n4, key: zone, value: east}}}}
+expect: {{only_invariants: true}}"
+    );
+    open_report(&page, &dir, &scenario, "transcript=open");
+    let texts = |selector: &str| -> Vec<String> {
+        let script = format!(
+            "return [...document.querySelectorAll('{selector}')].map((it) => it.textContent)"
+        );
+        serde_json::from_value(page.run(&script)).unwrap()
+    };
+    let (causes, bars) = (texts(".impacts b"), texts(".bar title"));
+    let lines = page.text("#entries");
+    assert_eq!(causes[0], "isolate n1 for 40 s");
+    assert!(causes[1].contains(&format!("{odd} | {even}")), "{causes:?}");
+    assert_eq!(bars.len(), 6, "{bars:?}");
+    for cause in &causes[..4] {
+        let (name, _) = cause.rsplit_once(" for ").unwrap();
+        assert!(bars.iter().any(|bar| bar.starts_with(name)), "{name}");
+        for edge in ["begins", "ends"] {
+            let line = format!("-- fault {edge}: {name}");
+            assert_eq!(lines.matches(&line).count(), 1, "{line}");
+        }
+    }
+    for line in ["-- fault: inject n3", "-- fault: metadata n4"] {
+        assert!(lines.contains(line), "{line}");
+    }
+
+    let gap = page.run(
+        "const [start, cause] = document.querySelector('.impacts li:last-child').children, time = new Range();
+        time.selectNodeContents(start);
+        return cause.getBoundingClientRect().left - time.getBoundingClientRect().right",
+    );
+    assert!(gap.as_f64().unwrap() > 6.0, "{gap}");
+    let [x, y] = page.locate("text.label");
+    let tooltip = format!("return document.elementFromPoint({x}, {y}).textContent");
+    assert_eq!(page.run(&tooltip), "isolate n1, 5 s to 45 s");
+    assert_labels_are_legible(&page);
 }
 
 const CRASH: &str =

@@ -126,11 +126,11 @@ fn report_fault(dir: &TempDir, nodes: usize, fault: &str) -> PathBuf {
 }
 
 #[test]
-fn isolation_label_omits_node_from_other_side() {
+fn cut_label_omits_node_from_other_side() {
     let dir = TempDir::new().unwrap();
     for (fault, label) in [
-        ("isolate: n4", "cut between n4 | n1, n2, n3\""),
-        ("isolate: n3..n4", "cut between n3 | n4 | n1, n2\""),
+        ("cut: {a: n4, b: all}", "cut between n4 | n1, n2, n3\""),
+        ("cut: {a: n3..n4, b: all}", "cut between n3 | n4 | n1, n2\""),
     ] {
         let page = std::fs::read_to_string(report_fault(&dir, 4, fault)).unwrap();
         assert!(page.contains(label), "expected {label} for {fault}");
@@ -747,22 +747,87 @@ fn browser_report_counts_the_faults_it_folds_away() {
 
 #[ignore = "slow; run by `.ci/run book`"]
 #[test]
-fn browser_report_says_when_changes_are_merged() {
+fn browser_large_report_says_what_it_merges_and_omits() {
     let Some(page) = BrowserPage::open() else {
         return;
     };
     let dir = TempDir::new().unwrap();
-    for (restarts, is_merged) in [(1, false), (25, true)] {
+    for (restarts, is_large) in [(25, true), (1, false)] {
         let scenario = format!(
             "nodes: {{count: 70}}\nexpect: {{only_invariants: true}}\nduration: {}s\n\
              timeline: [{{at: 5s, every: 3s, times: {restarts}, restart: {{nodes: n41..n70, down: 1s}}}}]",
             6 + 3 * restarts
         );
         simulate(&dir, &[("a.yaml", &scenario)], "1");
-        open_page(&page, &dir, "a-1.html");
+        open_page(&page, &dir, "a-1.html#node=n41&transcript=open");
         let note = page.text("#merged");
-        assert_eq!(note.contains("show the worst state"), is_merged, "{note}");
+        assert_eq!(note.contains("show the worst state"), is_large, "{note}");
         let len = read_page(&dir, "a-1.html").len();
         assert!(len < 3_000_000, "the report takes {len} bytes");
+
+        let lines = page.text("#entries");
+        for fault in ["begins: restart n41", "ends: restart n41", "n41: crashes"] {
+            assert_eq!(lines.matches(fault).count(), restarts, "{fault}");
+        }
+        let note = page.text("#omitted");
+        assert_eq!(note.contains("lines from 0 s to "), is_large, "{note}");
+        let file = dir.path().join("pages/a-1.transcript.txt");
+        assert_eq!(file.exists(), is_large);
+        if is_large {
+            assert_omitted_lines_are_saved(&page, &file);
+        }
     }
+}
+
+fn assert_omitted_lines_are_saved(page: &BrowserPage, file: &Path) {
+    let link = page.run("return document.querySelector('#omitted a').href");
+    assert_eq!(link, format!("file://{}", file.display()));
+    let total = page.run(
+        "const { entries, omitted } = JSON.parse(document.getElementById('data').textContent);
+        return entries.length + omitted.count",
+    );
+    let text = std::fs::read_to_string(file).unwrap();
+    assert_eq!(total, text.lines().count());
+    page.assert_readable();
+}
+
+#[ignore = "slow; run by `.ci/run book`"]
+#[test]
+fn browser_report_folds_lines_between_faults() {
+    let Some(page) = BrowserPage::open() else {
+        return;
+    };
+    let dir = TempDir::new().unwrap();
+    let passing = "nodes: {count: 30}\nduration: 20s\n\
+        timeline: [{at: 5s, every: 3s, times: 4, restart: {nodes: n2..n9, down: 1s}}]\n";
+    for expect in [
+        "expect: {only_invariants: true}",
+        "expect: {eventually: [{within: 19s, seen: {who: n1, as: dead}}]}",
+    ] {
+        simulate(&dir, &[("a.yaml", &format!("{passing}{expect}"))], "1");
+        open_page(&page, &dir, "a-1.html#from=0&transcript=open");
+        let lines = page.text("#entries");
+        assert_eq!(lines.matches("fault begins: restart").count(), 4);
+        page.wait_for("#entries .folded", " s are hidden.");
+        let count = |selector: &str| {
+            let script = format!("return document.querySelectorAll('#entries {selector}').length");
+            page.run(&script).as_u64().unwrap()
+        };
+        assert!(count("li") < 650, "{expect}");
+        page.assert_readable();
+
+        while count("button") > 0 {
+            page.run("document.querySelector('#entries button').focus()");
+            page.press(ENTER);
+            assert!(page.has_focus("#entries li"));
+        }
+        let total = count("li");
+        page.wait_for("#shown", &format!("Showing {total} of {total} lines"));
+        let is_sorted = page.run(
+            "const times = [...document.querySelectorAll('#entries li')].map((it) => parseFloat(it.textContent));
+            return times.every((time, index) => !index || times[index - 1] <= time)",
+        );
+        assert_eq!(is_sorted, true);
+    }
+    assert_eq!(page.console_errors(), [""; 0]);
 }
