@@ -151,10 +151,10 @@ impl LoadedScenario {
         Self::validate(scenario, &lines, file)
     }
 
-    /// Builds a scenario that injects faults into `count` nodes and only checks the invariants.
+    /// Builds a scenario that injects faults into `nodes` and only checks the invariants.
     pub(crate) fn from_timeline(
         timeline: Vec<TimelineEntry>,
-        count: u32,
+        nodes: NodesSpec,
         duration: Duration,
     ) -> Result<Self, ScenarioError> {
         let scenario = Scenario {
@@ -163,10 +163,7 @@ impl LoadedScenario {
             about: String::new(),
             cost: ScenarioCost::Quick,
             duration: DurationSpec(duration),
-            nodes: NodesSpec {
-                count: Some(count),
-                ..NodesSpec::default()
-            },
+            nodes,
             network: NetworkSpec::default(),
             timeline,
             expect: Expectations {

@@ -3,7 +3,7 @@
 //! The faults are represented as a scenario timeline, so the scenario code takes care of
 //! generating, printing and validating them and of expanding them into steps.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::error::Error;
 use std::future::{pending, ready};
 use std::sync::Arc;
@@ -20,8 +20,8 @@ use super::roster::{Roster, name};
 use crate::model::nodes::NodeId;
 use crate::model::rng::SimRng;
 use crate::scenario::{
-    ChaosSpec, DurationSpec, FaultAction, FaultKind, FaultMix, FaultSpec, LoadedScenario,
-    NodeSelector, RestartSpec, RunPlan, TimelineEntry, parse_timeline,
+    ChaosSpec, DurationSpec, FaultAction, FaultKind, FaultMix, FaultSpec, GroupSpec,
+    LoadedScenario, NodeSelector, NodesSpec, RestartSpec, RunPlan, TimelineEntry, parse_timeline,
 };
 use phalanx_common::ErrorChain;
 use phalanx_node::NodeBuilder;
@@ -32,6 +32,8 @@ const TIMER_SLACK: Duration = Duration::from_millis(10);
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(5);
 /// How many times to try generating a non-empty list of faults.
 const DRAWS_MAX: usize = 1_000;
+/// If members have zones, one in this many crashes and isolations strikes a whole zone.
+const ZONE_FAULT_ODDS: usize = 3;
 
 /// Futures that resolve to the handle returned by each member's current program.
 type ProgramHandles<T> = BTreeMap<NodeId, BoxFuture<'static, Result<T, JoinError>>>;
@@ -68,6 +70,9 @@ type ProgramHandles<T> = BTreeMap<NodeId, BoxFuture<'static, Result<T, JoinError
 pub struct Chaos {
     testbed: Testbed,
     members: u32,
+    ids: Vec<String>,
+    /// Each member's zone, or nothing if the members have no zones.
+    zones: Vec<String>,
     duration: Duration,
     mean_gap: Duration,
     max_at_once: u32,
@@ -77,7 +82,8 @@ pub struct Chaos {
 }
 
 impl Testbed {
-    /// Creates a chaos test whose members are named `n1`, `n2` and so on.
+    /// Creates a chaos test whose members are named `n1`, `n2` and so on, unless you choose their
+    /// [ids](Chaos::ids).
     ///
     /// This also sets the [timer slack](Testbed::set_timer_slack) to 10 ms.
     ///
@@ -91,6 +97,8 @@ impl Testbed {
         Chaos {
             testbed: self.clone(),
             members,
+            ids: NodeId::first(members).map(name).collect(),
+            zones: Vec::new(),
             duration: Duration::from_secs(30),
             mean_gap: Duration::from_secs(3),
             max_at_once: 2,
@@ -139,6 +147,56 @@ impl Testbed {
 }
 
 impl Chaos {
+    /// Sets the members' ids.
+    ///
+    /// Lists of faults still refer to members by position, so `n2` stands for the second id.
+    ///
+    /// # Panics
+    ///
+    /// Panics unless there is exactly one id per member, and no two are the same.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// # mod phalanx { pub(crate) use phalanx_simulation as simulation; }
+    /// # fn example(network: phalanx::simulation::Testbed) {
+    /// let chaos = network.chaos(3).ids(["store-0", "store-1", "store-2"]);
+    /// # }
+    /// ```
+    #[track_caller]
+    pub fn ids(mut self, ids: impl IntoIterator<Item = impl ToString>) -> Self {
+        self.ids = self.one_per_member("ids", ids);
+        let mut seen = BTreeSet::new();
+        for id in &self.ids {
+            assert!(seen.insert(id), "member {id} is listed twice");
+        }
+        self
+    }
+
+    /// Sets each member's zone, in the same order as the ids.
+    ///
+    /// A third of the random crashes and isolations will then strike a whole zone, and
+    /// [`Chaos::replay`] accepts `zone:NAME`. The nodes aren't told their zones.
+    ///
+    /// # Panics
+    ///
+    /// Panics unless there is exactly one zone per member.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// # mod phalanx { pub(crate) use phalanx_simulation as simulation; }
+    /// # fn example(network: phalanx::simulation::Testbed) {
+    /// let chaos = network.chaos(4).zones(["east", "east", "west", "west"]);
+    /// let chaos = chaos.replay("- {at: 5s, for: 20s, crash: zone:east}");
+    /// # }
+    /// ```
+    #[track_caller]
+    pub fn zones(mut self, zones: impl IntoIterator<Item = impl ToString>) -> Self {
+        self.zones = self.one_per_member("zones", zones);
+        self
+    }
+
     /// Sets how long faults are injected for, in virtual time. Defaults to 30 s.
     pub const fn duration(mut self, duration: Duration) -> Self {
         self.duration = duration;
@@ -258,7 +316,7 @@ impl Chaos {
     /// calls may fail as the node stops. If your program has its own shutdown sequence, use
     /// [`Chaos::run_with_shutdown`] instead.
     ///
-    /// Returns each member's latest handle, ordered by id. The processes are left running, and
+    /// Returns each member's latest handle, in the order of the ids. The processes are left running, and
     /// their nodes may need a few more seconds to reconnect.
     ///
     /// # Errors
@@ -328,8 +386,8 @@ impl Chaos {
     {
         let testbed = &self.testbed;
         // Create all hosts up front so that every node gets all the others as contact points.
-        for node in NodeId::first(self.members) {
-            if testbed.host(&name(node)) != node {
+        for (node, id) in NodeId::first(self.members).zip(&self.ids) {
+            if testbed.host(id) != node {
                 return Err("start the chaos test before adding other members".into());
             }
         }
@@ -383,6 +441,42 @@ impl Chaos {
         Ok(returned)
     }
 
+    #[track_caller]
+    fn one_per_member(
+        &self,
+        what: &str,
+        values: impl IntoIterator<Item = impl ToString>,
+    ) -> Vec<String> {
+        let values: Vec<_> = values.into_iter().map(|it| it.to_string()).collect();
+        let (expected, found) = (self.members as usize, values.len());
+        assert!(
+            found == expected,
+            "expected {expected} {what}, one for each member, got {found}"
+        );
+        values
+    }
+
+    /// Describes the members as a scenario's nodes. Only groups have zones, so each member with a
+    /// zone forms its own group.
+    fn nodes_spec(&self) -> NodesSpec {
+        let group = |(id, zone): (&String, &String)| GroupSpec {
+            name: id.clone(),
+            count: 1,
+            zone: Some(zone.clone()),
+            role: None,
+            contacts: None,
+            tls: None,
+            certificate: None,
+            config: None,
+            start: None,
+        };
+        NodesSpec {
+            count: self.zones.is_empty().then_some(self.members),
+            groups: self.ids.iter().zip(&self.zones).map(group).collect(),
+            ..NodesSpec::default()
+        }
+    }
+
     /// Builds the plan from the replayed faults, or else from random ones.
     fn plan(&self, begin: Duration) -> Result<RunPlan, TestError> {
         let seed = self.testbed.network.lock().transcript.seed();
@@ -402,7 +496,7 @@ impl Chaos {
             }
         };
         let end = begin + self.duration;
-        let scenario = LoadedScenario::from_timeline(faults, self.members, end)?;
+        let scenario = LoadedScenario::from_timeline(faults, self.nodes_spec(), end)?;
         let plan = scenario.case(seed).plan;
         let now = self.testbed.elapsed();
         if let Some(span) = plan
@@ -428,17 +522,32 @@ impl Chaos {
         };
         let nodes: Vec<_> = NodeId::first(self.members).collect();
         let mut faults: Vec<TimelineEntry> = Vec::new();
+        let mut busy_until = BTreeMap::new();
         for mut fault in spec.entries(begin, &nodes, &self.mix, rng) {
             // Testbed clocks have millisecond resolution.
             for DurationSpec(time) in fault.when.at.iter_mut().chain(&mut fault.when.lasts) {
                 *time = Duration::new(time.as_secs(), time.subsec_millis() * 1_000_000);
             }
+            let is_target =
+                |node: &NodeId| process_of(&fault) == Some(&NodeSelector::from_nodes(&[*node]));
+            let mut processes: Vec<_> = nodes.iter().copied().filter(is_target).collect();
+            if let FaultSpec::Crash(target) | FaultSpec::Isolate(target) = &mut fault.what
+                && !self.zones.is_empty()
+                && rng.below(ZONE_FAULT_ODDS) == 0
+            {
+                let zone = &self.zones[rng.below(self.zones.len())];
+                let mut members = nodes.clone();
+                members.retain(|node| self.zones[node.index()] == *zone);
+                *target = NodeSelector::from_nodes(&members);
+                if process_of(&fault).is_some() {
+                    processes = members;
+                }
+            }
             let at = fault.when.at.unwrap_or_default().0;
-            let mut active = faults.iter().filter(|other| other.end() >= at);
-            let is_stopped = process_of(&fault)
-                .is_some_and(|process| active.any(|other| process_of(other) == Some(process)));
+            let is_busy = |node| busy_until.get(node).is_some_and(|end| *end >= at);
             let cuts_nothing = matches!(&fault.what, FaultSpec::Partition(sets) if sets.len() < 2);
-            if !is_stopped && !cuts_nothing {
+            if !processes.iter().any(is_busy) && !cuts_nothing {
+                busy_until.extend(processes.into_iter().map(|node| (node, fault.end())));
                 faults.push(fault);
             }
         }

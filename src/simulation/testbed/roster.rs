@@ -40,7 +40,11 @@ impl Roster {
             };
             for node in nodes {
                 let place = &mut self.0[node.index()];
-                let id = format!("{}-{}", name(*node), place.hosts.len() + 1);
+                let first = testbed.name_of(*node);
+                let id = (2..=u32::MAX)
+                    .map(|number| format!("{first}-{number}"))
+                    .find(|id| testbed.network.lock().find(id).is_none())
+                    .expect("some id should be unused");
                 place.hosts.push(testbed.host(&id));
                 place.takeovers.push(step.at);
             }

@@ -655,6 +655,63 @@ fn replacements_get_new_ids_and_inherit_faults() {
 }
 
 #[test]
+fn chosen_ids_and_zones_select_members() {
+    for_each_seed([1], async |network| {
+        let chaos = network.chaos(3).ids(["b", "b-2", "a"]).replace_members();
+        let chaos = chaos.zones(["east", "west", "east"]).duration(secs(5));
+        let chaos = chaos.replay("- {at: 3s, for: 1s, crash: zone:east}");
+        let program = |_, builder: NodeBuilder| async { Ok(builder.start().await?) };
+        let nodes: Vec<Node> = chaos.run(program).await?;
+        let ids: Vec<_> = nodes.iter().map(|node| node.id().as_str()).collect();
+        assert_eq!(ids, ["b-3", "b-2", "a-2"]);
+        Ok(())
+    });
+}
+
+#[test]
+fn random_crashes_strike_members_and_whole_zones() {
+    for_each_seed(seeds(31..=35), async |network| {
+        let chaos = network.chaos(4).zones(["east", "west", "east", "west"]);
+        let mix = FaultMix {
+            kinds: vec![FaultKind::Crash],
+            ..FaultMix::default()
+        };
+        let chaos = chaos.mix(mix).mean_gap(secs(1) / 4).max_at_once(4);
+        let chaos = chaos.max_fault_duration(secs(1)).duration(secs(15));
+        let program = |_, builder: NodeBuilder| async { Ok(builder.start().await?) };
+        chaos.run(program).await?;
+        let faults = network.chaos_faults();
+        let targets = faults
+            .lines()
+            .filter_map(|it| it.split_once("crash: ")?.1.split_once(", for"));
+        let digits = |(target, _): (&str, _)| target.replace(|c: char| !c.is_numeric(), "");
+        let (members, zones): (BTreeSet<_>, BTreeSet<_>) =
+            targets.map(digits).partition(|it| it.len() == 1);
+        assert!(!members.is_empty() && !zones.is_empty(), "{faults}");
+        assert!(zones.iter().all(|it| it == "13" || it == "24"), "{faults}");
+        Ok(())
+    });
+}
+
+#[test]
+#[should_panic = "expected 3 zones, one for each member, got 2"]
+fn chaos_needs_zone_for_every_member() {
+    for_each_seed([1], async |network| {
+        drop(network.chaos(3).zones(["east", "west"]));
+        Ok(())
+    });
+}
+
+#[test]
+#[should_panic = "member a is listed twice"]
+fn chaos_rejects_repeated_id() {
+    for_each_seed([1], async |network| {
+        drop(network.chaos(3).ids(["a", "b", "a"]));
+        Ok(())
+    });
+}
+
+#[test]
 fn replaced_fleet_recovers_from_long_faults() {
     for_each_seed(seeds(1..=20), async |network| {
         let chaos = network.chaos(4).replace_members().duration(secs(180));
