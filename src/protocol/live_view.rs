@@ -1,6 +1,5 @@
 //! Snapshots of the members available for work, and key ownership among them.
 
-use std::cmp::Reverse;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::{slice, vec};
@@ -8,6 +7,7 @@ use std::{slice, vec};
 use serde::Serialize;
 
 use crate::membership::Membership;
+use crate::ranking::{Rank, highest, rank};
 use phalanx_gossip::member::{Generation, Lifecycle, MemberId, Metadata, Role};
 use phalanx_gossip::swim::Member;
 use phalanx_gossip::wire::hash::short_hash;
@@ -37,24 +37,8 @@ use phalanx_gossip::wire::hash::short_hash;
 /// leaves or dies, only its own keys move.
 ///
 /// Ownership depends only on the member ids and the key's bytes. The algorithm is stable across
-/// releases, so you can reimplement it in other languages. It uses unsigned 64-bit integers,
-/// wrapping multiplication and logical shifts:
-///
-/// ```text
-/// h(bytes) = the first 8 bytes of SHA-256(bytes), as a big-endian number
-///
-/// weight(id, key):
-///     x = h(id) xor h(key)
-///     x = (x xor (x >> 30)) * 0xbf58476d1ce4e5b9
-///     x = (x xor (x >> 27)) * 0x94d049bb133111eb
-///     return x xor (x >> 31)
-/// ```
-///
-/// The last three steps are taken from SplitMix64 (Steele, Lea and Flood, *Fast Splittable
-/// Pseudorandom Number Generators*, OOPSLA 2014). Ties go to the member whose id sorts first
-/// bytewise. For example, the key `apple` weighs `0x5dc1008d6feda772` on member `1`,
-/// `0xcce01b30551c214d` on member `2` and `0x0c11767b944c8b29` on member `3`, making `2` the owner
-/// and `1` next in line.
+/// releases, and `docs/reference/key-ranking.md` specifies it so that you can reimplement it in
+/// other languages.
 ///
 /// # Examples
 ///
@@ -241,10 +225,14 @@ impl LiveView {
         self.iter().max_by_key(|member| member.rank(key))
     }
 
-    /// Returns up to `count` members that should hold replicas of `key`, in order of preference.
+    /// Returns up to `count` members that should hold copies of `key`, in order of preference.
     ///
     /// The first is the key's owner, and the second will take over if the owner leaves or dies. If
     /// the view has fewer than `count` members, all of them are returned.
+    ///
+    /// **This only suits data that can be reloaded**, such as a cache. Even a restart changes a
+    /// key's owners, so a majority of them may have missed an acknowledged write. To replicate data
+    /// that must not be lost, use a [`Placement`](crate::Placement).
     ///
     /// # Examples
     ///
@@ -252,7 +240,7 @@ impl LiveView {
     /// # use phalanx_protocol as phalanx;
     /// # async fn example(live: &phalanx::LiveView) -> Result<(), Box<dyn std::error::Error>> {
     /// for replica in live.owners("user/17", 3) {
-    ///     println!("member {} stores a copy", replica.id());
+    ///     println!("member {} caches a copy", replica.id());
     /// }
     /// # Ok(())
     /// # }
@@ -261,10 +249,7 @@ impl LiveView {
     #[must_use]
     pub fn owners(&self, key: impl AsRef<[u8]>, count: usize) -> Vec<&LiveMember> {
         let key = short_hash(key.as_ref());
-        let mut owners: Vec<_> = self.iter().collect();
-        owners.sort_by_cached_key(|member| Reverse(member.rank(key)));
-        owners.truncate(count);
-        owners
+        highest(self.iter().map(|member| (member.rank(key), member)), count)
     }
 }
 
@@ -361,8 +346,8 @@ impl LiveMember {
     }
 
     /// Ranks this member for a hashed key. The highest-ranked member owns the key.
-    pub(crate) fn rank(&self, key: u64) -> (u64, Reverse<&MemberId>) {
-        (weight(self.id_hash, key), Reverse(&self.id))
+    pub(crate) fn rank(&self, key: u64) -> Rank<'_> {
+        rank(&self.id, self.id_hash, key)
     }
 }
 
@@ -371,14 +356,6 @@ impl AsRef<str> for LiveMember {
     fn as_ref(&self) -> &str {
         self.id.as_str()
     }
-}
-
-/// Mixes a hashed id and key with the SplitMix64 finalizer.
-pub(crate) const fn weight(id: u64, key: u64) -> u64 {
-    let mut x = id ^ key;
-    x = (x ^ (x >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-    x = (x ^ (x >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-    x ^ (x >> 31)
 }
 
 #[cfg(test)]

@@ -8,7 +8,8 @@ mod history;
 
 use std::sync::Arc;
 
-use crate::live_view::{LiveMember, LiveView, weight};
+use crate::live_view::{LiveMember, LiveView};
+use crate::ranking::weight;
 use history::MetadataHistory;
 use phalanx_gossip::member::{Generation, Lifecycle};
 use phalanx_gossip::swim::Member;
