@@ -22,6 +22,7 @@ mod messaging;
 mod metrics;
 mod notifier;
 mod ownership;
+mod replicated_store;
 pub(crate) mod revocation;
 mod rolling_restart;
 mod serialization;

@@ -10,13 +10,14 @@ use super::page::pages;
 use crate::support::{ChildProcess, TIMEOUT, cargo};
 
 /// The files that the book quotes, besides the single-file examples.
-const QUOTED_FILES: [&str; 8] = [
+const QUOTED_FILES: [&str; 9] = [
     "examples/replicated_kv/src/leader_job.rs",
     "src/simulation/tests/api/shard_leases.rs",
     "tests/it/api/chaos_tutorial/cache.rs",
     "tests/it/api/chaos_tutorial/mod.rs",
     "tests/it/api/config.rs",
     "tests/it/api/handover/cache.rs",
+    "tests/it/api/replicated_store.rs",
     "tests/it/api/sharding.rs",
     "tests/it/api/shutdown/recipes.rs",
 ];

@@ -10,8 +10,8 @@
 //!
 //! Failures do lose data:
 //!
-//! * A member's keys are lost if it crashes. To add replication, use `LiveView::owners` to choose
-//!   the replicas.
+//! * A member's keys are lost if it crashes. `examples/replicated_store.rs` shows how to replicate
+//!   data that must survive.
 //! * A value is evicted if its new owner has a lower message size limit and can't receive it.
 //! * Nothing reconciles a key that had two owners during a partition or a pause, so an overwritten
 //!   value can come back. The chaos tutorial's cache prevents that with `Node::tenure`.
