@@ -33,10 +33,11 @@ use std::time::Duration;
 
 use crate::context::MembershipContext;
 use crate::interface::{LinkId, QuorumStatus};
+use crate::local_member::voter_list_digest;
 use crate::requests::RequestOwner;
 use crate::wire::frame::{Frame, Request};
 use phalanx_common::{RefusalCode, Timestamp};
-use phalanx_gossip::member::{Generation, MemberId, MemberState, Role};
+use phalanx_gossip::member::{Generation, MemberId, MemberState, Role, VoterListDigest};
 
 /// Maximum number of voter mismatches to remember.
 const MISMATCHES_MAX: usize = 64;
@@ -74,6 +75,8 @@ pub struct VoterMismatch {
     /// The member's voters, sorted by id.
     pub voters: Vec<MemberId>,
     generation: Generation,
+    digest: Option<VoterListDigest>,
+    since: Timestamp,
 }
 
 /// Probes the voters and derives the quorum status from their acks.
@@ -244,26 +247,24 @@ impl QuorumTracker {
     }
 
     /// Records a mismatch if a member's voter list differs from ours.
-    ///
-    /// A node without voters can't claim a majority, so it's no threat to its peers. If it is a
-    /// broker, though, its operator has probably forgotten the setting.
     pub(crate) fn compare_voters(
         &mut self,
-        own_role: Role,
+        now: Timestamp,
         member: &MemberId,
         generation: Generation,
         mut voters: Vec<MemberId>,
     ) {
         voters.sort_unstable();
         voters.dedup();
-        self.forget(member);
-        let is_exempt = self.voters.is_empty() && own_role == Role::Gateway;
-        let is_conflict = !voters.is_empty() && !is_exempt && !self.voters().eq(&voters);
+        let previous = self.mismatches.remove(member);
+        let is_conflict = !voters.is_empty() && !self.voters().eq(&voters);
         if is_conflict && self.mismatches.len() < MISMATCHES_MAX {
             let mismatch = VoterMismatch {
                 member: member.clone(),
+                digest: voter_list_digest(&voters),
                 voters,
                 generation,
+                since: previous.map_or(now, |it| it.since),
             };
             self.mismatches.insert(member.clone(), mismatch);
         }
@@ -287,12 +288,21 @@ impl QuorumTracker {
         self.voters.iter().map(|voter| &voter.id)
     }
 
-    /// Returns up to 64 members whose voter list differs from this node's, sorted by id.
+    /// Returns the mismatches that are worth reporting.
     ///
-    /// Voter lists are exchanged over connections, so this only covers members that this node has
-    /// been connected to.
-    pub fn mismatches(&self) -> impl Iterator<Item = &VoterMismatch> {
-        self.mismatches.values()
+    /// A broker without voters has probably been misconfigured, whereas a gateway needs none. It is
+    /// only at risk from a list that decides other members' reachability but isn't the `followed`
+    /// one, and that is normal for a moment while the voters start.
+    pub(crate) fn mismatches(
+        &self,
+        context: &MembershipContext,
+        followed: Option<VoterListDigest>,
+    ) -> impl Iterator<Item = &VoterMismatch> {
+        let needs_none = self.voters.is_empty() && context.options.local.role == Role::Gateway;
+        let settled_at = context.now - context.options.membership.failure_timeout;
+        self.mismatches.values().filter(move |it| {
+            !needs_none || (it.digest.is_some() && it.digest != followed && it.since <= settled_at)
+        })
     }
 }
 
@@ -519,13 +529,13 @@ mod tests {
         let mut tracker = QuorumTracker::new(START, &ids[..3], &ids[0]);
         let reversed = ids[..3].iter().rev().cloned().collect();
         for (voters, mismatches) in [(reversed, 0), (Vec::new(), 0), (ids.clone(), 1)] {
-            tracker.compare_voters(Role::Broker, &ids[1], generation, voters);
-            assert_eq!(tracker.mismatches().count(), mismatches);
+            tracker.compare_voters(START, &ids[1], generation, voters);
+            assert_eq!(tracker.mismatches.len(), mismatches);
         }
         tracker.forget_outdated(&ids[1], generation);
-        assert_eq!(tracker.mismatches().count(), 1);
+        assert_eq!(tracker.mismatches.len(), 1);
         tracker.forget_outdated(&ids[1], generation.next());
-        assert_eq!(tracker.mismatches().count(), 0);
+        assert_eq!(tracker.mismatches.len(), 0);
     }
 
     #[test]

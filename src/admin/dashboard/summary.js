@@ -18,7 +18,7 @@ function drawSummary({ diagnosis: { summary, alive, expected, problems } }) {
 const REACHABILITY = {
   connected: "connected",
   cut_off: "cut off, since most voters or expected members are silent",
-  unknown: "unknown, since this node has yet to hear from its cluster",
+  unknown: "unknown, since this node is waiting for members to answer after a start or a pause",
 };
 
 function describeQuorum(quorum) {

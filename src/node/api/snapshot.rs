@@ -21,7 +21,7 @@ use phalanx_gossip::member::{MemberId, MemberState, Role};
 use phalanx_gossip::swim::Member;
 use phalanx_protocol::wire::origin::ClusterInfo;
 use phalanx_protocol::{
-    AdmissionWait, Membership, MembershipStats, QuorumCount, Reachability, RefusalStats,
+    Awaited, Membership, MembershipStats, QuorumCount, Reachability, RefusalStats,
 };
 
 /// A node's state at one moment, as returned by
@@ -69,7 +69,7 @@ pub struct NodeSnapshot {
     pub(crate) lost_gateways: BTreeSet<MemberId>,
     /// The members that didn't answer or have become suspect, if most of those expected are silent.
     pub(crate) unreachable: Option<BTreeSet<MemberId>>,
-    pub(crate) admission_wait: Option<AdmissionWait>,
+    pub(crate) awaited: Option<Awaited>,
     pub(crate) is_udp_blocked: bool,
     pub(crate) replication_failures: BTreeSet<MemberId>,
     pub(crate) broken_links: BTreeSet<MemberId>,
@@ -173,10 +173,13 @@ impl NodeSnapshot {
             has_address: core.discovery().has_address(),
             cluster_size: shared.cluster_size,
             voters: quorum.voters().map(with_state).collect(),
-            voter_mismatches: quorum.mismatches().map(|it| it.member.clone()).collect(),
+            voter_mismatches: core
+                .voter_mismatches()
+                .map(|it| it.member.clone())
+                .collect(),
             lost_gateways,
             unreachable: unreachable(&core),
-            admission_wait: core.admission_wait(),
+            awaited: core.awaited(),
             is_udp_blocked: core.swim().view().is_udp_blocked(),
             replication_failures: core.replication_failures(),
             broken_links: core.broken_links(),

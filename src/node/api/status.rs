@@ -11,7 +11,7 @@ impl Node {
     /// Returns whether this node has quorum, meaning that it is in contact with a majority of the
     /// voters.
     ///
-    /// Check this before each action that only the majority side of a partition may take. The
+    /// Check this before each action that the minority side of a partition should avoid. The
     /// result is accurate even immediately after the process has been paused or the machine
     /// suspended, unless the machine's wall clock stopped too.
     ///
@@ -67,22 +67,24 @@ impl Node {
         StatusReceiver::new(&self.shared, &self.shared.quorum)
     }
 
-    /// Returns whether this node is cut off, meaning that most of the members it expects are
-    /// silent.
+    /// Returns whether this node is on the side of the cluster that should keep working.
     ///
-    /// A node stops expecting a member that leaves or exits, and a dead one once most of the rest
-    /// have dropped that member too. A member that has only just joined counts only if it answers,
-    /// and an even split goes to the side with the lowest id. With the default timings and healthy
-    /// links, the smaller side of a partition knows within 15 seconds. A node with three or more
-    /// [voters](crate::NodeBuilder::voters) counts only them, unless most are known not to be running.
+    /// In a cluster with three or more [voters](crate::NodeBuilder::voters), a node is connected
+    /// while most of them answer it, and never otherwise. A node without a list of its own follows
+    /// the voters that it has met.
     ///
-    /// This needs no settings, so it suits fleets whose members come and go. It is only a local
-    /// observation, though. If two sides must never act at once, use [`Node::quorum`].
+    /// Without voters, a node is cut off while most of the members it expects are silent. It stops
+    /// expecting a member that leaves or exits, and a dead one once most of the rest have dropped
+    /// that member too. That needs no settings, but it can be wrong after restarts or rapid scaling.
+    /// To let DNS help, see [`contact_points_complete`](crate::NodeBuilder::contact_points_complete).
+    ///
+    /// With the default timings and healthy links, a node notices a partition within 15 seconds.
+    /// [`Node::quorum`] notices sooner, but neither is a lock. If two nodes must never act at the
+    /// same time, use a consensus protocol and fencing tokens.
     ///
     /// The result is [`Reachability::Unknown`] just after a pause, and until a new node has heard
-    /// from a connected member, unless it is the oldest. A stopped node reports
-    /// [`Reachability::CutOff`]. To let DNS end a wrong status, see
-    /// [`contact_points_complete`](crate::NodeBuilder::contact_points_complete).
+    /// from most voters or, without them, from a connected member. A stopped node reports
+    /// [`Reachability::CutOff`].
     ///
     /// # Examples
     ///

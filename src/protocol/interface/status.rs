@@ -42,20 +42,21 @@ impl fmt::Display for QuorumStatus {
     }
 }
 
-/// Whether a node can reach most of the members that it expects.
+/// Whether a node can reach most of the voters or, if there are fewer than three, most of the members
+/// that it expects.
 ///
-/// This is a local observation, not a quorum. Both sides of a partition are `Connected` for its
-/// first few seconds, and again if enough new members start on the smaller side.
+/// Don't use this as a lock. Both sides of a partition are `Connected` for its first few seconds
+/// and, without voters, again if enough new members start on the smaller side.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
 pub enum Reachability {
     /// The node has no reason to think that the cluster is running without it.
     Connected,
-    /// Most of the members that the node expects are silent.
+    /// Too many of the voters or expected members are silent.
     CutOff,
     /// The node can't tell, because it has just resumed from a pause, or has just started and has
-    /// yet to reach a member that is connected.
+    /// yet to hear from its voters or from a connected member.
     ///
     /// Applications should hold on to existing work but avoid taking on more.
     #[default]

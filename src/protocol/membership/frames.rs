@@ -60,8 +60,9 @@ impl Membership {
                 }
             }
             Frame::Voters(ids) => {
-                let role = self.context.options.local.role;
-                self.quorum.compare_voters(role, &peer, generation, ids);
+                self.reachability.handle_voters(&ids);
+                self.quorum
+                    .compare_voters(self.context.now, &peer, generation, ids);
             }
             _ => return Err(ProtocolViolation),
         }

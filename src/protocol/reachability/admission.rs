@@ -1,27 +1,20 @@
 //! Decides when a new process may call itself connected.
 //!
-//! A new process knows nothing of the members that died before it joined, so it can't tell a
-//! minority from a small cluster. It therefore waits until it hears from a connected member. When a
-//! whole cluster starts there is none, so the oldest member goes first. If the contact points are
-//! complete, that member must first find most of their addresses among its live members.
+//! With voters, it only has to hear from most of them.
+//!
+//! Without voters, a new process can't tell a minority from a small cluster, since it knows nothing
+//! of the members that died before it joined. It therefore waits until it hears from a connected
+//! member. When a whole cluster starts there is none, so the oldest member goes first. If the
+//! contact points are complete, any member may, once most of their addresses are its live members.
 
 use std::time::Duration;
 
 use super::listing::Listing;
 use crate::context::MembershipContext;
-use crate::interface::ContactPoint;
 use phalanx_common::Timestamp;
+use phalanx_gossip::member::{MemberId, MemberState};
+use phalanx_gossip::swim::Member;
 use phalanx_gossip::wire::standing::Standing;
-
-/// What keeps a new process from calling itself connected.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum AdmissionWait {
-    /// The process has yet to hear from a connected member.
-    ConnectedMember,
-    /// Nor are most of its complete contact points live members. Holds those that aren't, as
-    /// addresses if they have resolved.
-    Listed(Vec<ContactPoint>),
-}
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Admission {
@@ -29,8 +22,7 @@ pub(super) enum Admission {
     Alone,
     /// The process has met a member, but has yet to learn its standing.
     Meeting,
-    /// The process has only met new processes. It will found the cluster if it is still the oldest
-    /// at this time.
+    /// The process has only met new processes, and may found the cluster at this time.
     Founding(Timestamp),
     /// The process has met a member that may be cut off, and won't found a cluster before this
     /// time. That member is likely to be older, whatever their clocks say.
@@ -38,6 +30,7 @@ pub(super) enum Admission {
     Admitted,
 }
 
+// Without voters.
 impl Admission {
     /// Returns whether the process may report `Connected`. Unless the contact points have the last
     /// word, the oldest member does so from the start, so that a node that has been running alone
@@ -47,7 +40,7 @@ impl Admission {
             Self::Admitted => true,
             _ if context.options.contact_points_complete => false,
             Self::Alone => true,
-            Self::Meeting | Self::Founding(_) => is_oldest(context),
+            Self::Meeting | Self::Founding(_) => is_older_than(context, context.live()),
             Self::Waiting(_) => false,
         }
     }
@@ -69,27 +62,94 @@ impl Admission {
         };
     }
 
-    /// Founds the cluster if it is time to, this is the oldest member, and the listing agrees.
+    /// Founds the cluster if it is time to, and either the listing agrees or no older member could.
     pub(super) fn advance(&mut self, context: &MembershipContext, listing: &Listing) {
         let is_due = match *self {
             Self::Alone => context.options.contact_points_complete,
             Self::Founding(at) | Self::Waiting(at) => at <= context.now,
             Self::Admitted | Self::Meeting => false,
         };
-        if is_due && is_oldest(context) && listing.awaited(context).is_empty() {
+        let may_found = || {
+            if context.options.contact_points_complete {
+                return listing.awaited(context).is_empty();
+            }
+            // A member that merely lists voters could be waiting for ones that don't exist.
+            let is_candidate = |it: &&Member| it.record().voters.is_none_or(|it| it.is_voter);
+            is_older_than(context, context.live().filter(is_candidate))
+        };
+        if is_due && may_found() {
             *self = Self::Admitted;
         }
     }
 }
 
-/// Returns how long the oldest member waits for an older one to turn up.
+/// Returns how long a process waits for an older one to turn up.
 fn founding_delay(context: &MembershipContext) -> Duration {
     context.options.membership.effective_probe_interval()
 }
 
-/// Returns whether this process started before every other live member, going by their own clocks.
-fn is_oldest(context: &MembershipContext) -> bool {
+/// Returns whether this process started before all of `members`, going by their own clocks.
+fn is_older_than<'a>(
+    context: &MembershipContext,
+    mut members: impl Iterator<Item = &'a Member>,
+) -> bool {
     let local = context.swim.local();
     let own = (local.generation(), local.id());
-    context.live().all(|it| own < (it.generation(), it.id()))
+    members.all(|it| own < (it.generation(), it.id()))
+}
+
+/// Returns whether a voter is alive and has been heard from. The member list alone isn't enough,
+/// since it may have come from a contact point that has yet to notice a partition.
+pub(super) fn has_met(context: &MembershipContext, voter: &MemberId) -> bool {
+    is_alive(context, voter) && context.swim.last_heard(voter) > Timestamp::ZERO
+}
+
+pub(super) fn is_alive(context: &MembershipContext, id: &MemberId) -> bool {
+    let member = context.swim.member(id.as_str());
+    member.is_some_and(|it| it.state() == MemberState::Alive)
+}
+
+/// A new process's pings to the voters that it lists, but has yet to hear from.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Greeting {
+    started_at: Timestamp,
+    pub(super) next_at: Timestamp,
+}
+
+impl Greeting {
+    pub(super) const fn new(now: Timestamp) -> Self {
+        Self {
+            started_at: now,
+            next_at: now,
+        }
+    }
+
+    /// Pings `voters`, and schedules the next attempt after `interval`.
+    ///
+    /// A voter ignores this node until it has the node's record, so the ping is also relayed through
+    /// a member that does. Dialing is the last resort, since every joiner would dial the same voters.
+    pub(super) fn send(
+        &mut self,
+        context: &mut MembershipContext,
+        voters: &[MemberId],
+        interval: Duration,
+    ) {
+        let now = context.now;
+        self.next_at = now + interval;
+        let may_dial =
+            self.started_at + context.options.membership.effective_probe_interval() <= now;
+        for id in voters {
+            context.swim.ping_member(now, id);
+            if let Some(relay) = context.random_connected() {
+                if relay == *id {
+                    context.swim.ping_member_over_connection(now, id);
+                    continue;
+                }
+                context.swim.ping_member_through(now, id, &relay);
+            }
+            if may_dial && !context.should_defer_dial(id) {
+                context.swim.ping_member_over_connection(now, id);
+            }
+        }
+    }
 }

@@ -12,7 +12,7 @@ use crate::context::MembershipContext;
 use crate::interface::ContactPoint;
 use phalanx_common::Timestamp;
 use phalanx_gossip::member::{MemberId, MemberState};
-use phalanx_gossip::swim::{DeathCause, Member};
+use phalanx_gossip::swim::Member;
 
 /// How long the contact points must list only a cut-off node's side. This has to outlast DNS caches.
 const AGREEMENT_TIME: Duration = Duration::from_secs(120);
@@ -93,19 +93,19 @@ impl Listing {
         }
         let own = context.options.local.advertised;
         let live: BTreeSet<_> = context.live().map(Member::addr).chain([own]).collect();
-        let listed: BTreeSet<_> = self.0.values().flat_map(|it| &it.latest).collect();
-        let (present, absent): (Vec<&SocketAddr>, _) =
-            listed.into_iter().partition(|addr| live.contains(addr));
-        let unresolved = self.0.iter().filter(|(_, it)| it.latest.is_empty());
-        let mut awaited: Vec<_> = unresolved.map(|(point, _)| point.clone()).collect();
+        let (present, absent): (Vec<SocketAddr>, _) = self
+            .latest()
+            .into_iter()
+            .partition(|addr| live.contains(addr));
+        let mut awaited: Vec<_> = self.unresolved().collect();
         if absent.len() >= present.len() {
-            awaited.extend(absent.into_iter().copied().map(ContactPoint::from));
+            awaited.extend(absent.into_iter().map(ContactPoint::from));
         }
         awaited
     }
 
     /// Returns whether the contact points have listed every member that isn't `silent` for the
-    /// [`AGREEMENT_TIME`], and nobody else apart from members that have left or exited.
+    /// [`AGREEMENT_TIME`], and nobody else.
     pub(super) fn lists_only_own_side(
         &self,
         context: &MembershipContext,
@@ -115,19 +115,35 @@ impl Listing {
         if self.0.is_empty() || !self.0.values().all(has_waited) {
             return false;
         }
-        let mut side = BTreeSet::from([context.options.local.advertised]);
-        let mut departed = BTreeSet::new();
-        for member in context.swim.members() {
-            if member.state() == MemberState::Alive && !silent.contains(member.id()) {
-                side.insert(member.addr());
-            } else if member.state() == MemberState::Left
-                || member.death_cause() == Some(DeathCause::ProcessExited)
-            {
-                departed.insert(member.addr());
-            }
-        }
         let listed = self.0.values().flat_map(|answers| answers.recent.keys());
-        let listed: BTreeSet<_> = listed.copied().collect();
-        side.is_subset(&listed) && listed.difference(&side).all(|it| departed.contains(it))
+        own_side(context, silent) == listed.copied().collect()
     }
+
+    /// Returns what keeps a cut-off node waiting: the contact points that have yet to resolve, and
+    /// the listed addresses that aren't on its side.
+    pub(super) fn beyond_own_side(
+        &self,
+        context: &MembershipContext,
+        silent: &BTreeSet<MemberId>,
+    ) -> Vec<ContactPoint> {
+        let (listed, side) = (self.latest(), own_side(context, silent));
+        let others = listed.difference(&side).copied().map(ContactPoint::from);
+        self.unresolved().chain(others).collect()
+    }
+
+    fn latest(&self) -> BTreeSet<SocketAddr> {
+        self.0.values().flat_map(|it| &it.latest).copied().collect()
+    }
+
+    fn unresolved(&self) -> impl Iterator<Item = ContactPoint> {
+        let unresolved = self.0.iter().filter(|(_, it)| it.latest.is_empty());
+        unresolved.map(|(point, _)| point.clone())
+    }
+}
+
+/// Returns the addresses of this node and of the alive members that aren't `silent`.
+fn own_side(context: &MembershipContext, silent: &BTreeSet<MemberId>) -> BTreeSet<SocketAddr> {
+    let answers = |it: &&Member| it.state() == MemberState::Alive && !silent.contains(it.id());
+    let others = context.live().filter(answers).map(Member::addr);
+    others.chain([context.options.local.advertised]).collect()
 }

@@ -105,6 +105,12 @@ fn every_state_condition_can_fail() {
         ("metadata: {who: n2, key: a}", "", metadata),
         ("quorum: {who: n3, as: majority}", "", ISOLATE),
         ("reachability: {who: n3, as: cut_off}", ISOLATE, ""),
+        ("reachability: {who: n3, as: not_connected}", ISOLATE, ""),
+        (
+            "reachability: {who: n3, as: not_connected}",
+            "{at: 10s, pause: n3}",
+            CRASH,
+        ),
         ("running: all", "", CRASH),
         ("seen: {who: n3, as: dead}", CRASH, ""),
         ("stopped: n3", CRASH, ""),

@@ -60,8 +60,8 @@ pub use spec::error::ScenarioError;
 pub use spec::expectations::{
     AlwaysExpectation, EventPredicate, EventuallyExpectation, ExpectationId, Expectations,
     ExpectedMetadata, ExpectedQuorum, ExpectedReachability, ExpectedRefusal, ExpectedState,
-    ExpectedViews, FinallyExpectation, ObservedState, SettleTime, StatePredicate, TimeLimit,
-    TimeWindow, TrafficLimit,
+    ExpectedViews, FinallyExpectation, ObservedReachability, ObservedState, SettleTime,
+    StatePredicate, TimeLimit, TimeWindow, TrafficLimit,
 };
 pub use spec::fault::{
     ChaosSpec, ClockFault, CutSpec, FaultSpec, InjectSpec, LateStartSpec, LinkDirection,

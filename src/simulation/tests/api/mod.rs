@@ -1,5 +1,6 @@
 //! Tests of the `Node` API as an application uses it.
 
+mod awaited;
 mod backpressure;
 mod broken_links;
 mod diagnosis;

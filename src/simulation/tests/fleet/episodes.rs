@@ -294,7 +294,7 @@ impl Fleet {
         self.rejoin_within(RECOVERY_TIME)
     }
 
-    fn restart_in_minority(&mut self) -> Verdict {
+    pub(super) fn restart_in_minority(&mut self) -> Verdict {
         let node = self.away.remove(0);
         self.note(format!("{node:?} restarts"));
         self.network.crash(node);

@@ -6,12 +6,14 @@
 //! * Workers whose views have matched for 30 s agree on whether they are connected.
 //! * A worker that no fault has singled out never stops for 30 s.
 //!
-//! Half the fleets set `contactPointsComplete`, and some use TLS, voters or no UDP. Histories stay
-//! within what the rule can tell apart, and the fleet guide lists the rest.
+//! Half the fleets set `contactPointsComplete`, and some use TLS or no UDP. Without voters,
+//! histories stay within what the rule can tell apart, and the fleet guide lists the rest. With voters,
+//! the episodes in `voters` check that a side without most of them is never connected.
 
 mod episodes;
 mod minorities;
 mod named;
+mod voter_lists;
 mod voters;
 mod workers;
 
@@ -36,35 +38,54 @@ fn random_setup(seed: u64) -> Setup {
     // Handshakes make larger fleets too slow to simulate by the hundred.
     let is_small = len <= 12;
     Setup {
-        len,
         is_complete: rng.below(2) == 0,
         has_tls: is_small && rng.below(5) == 0,
         has_udp: !(is_small && rng.below(6) == 0),
-        voters: [3, 5]
-            .get(rng.below(20))
-            .map_or(0, |it| if *it < len { *it } else { 0 }),
+        ..Setup::of(len)
     }
 }
 
 fn run_history(seed: u64) -> Verdict {
     let mut fleet = Fleet::new(seed, random_setup(seed));
     fleet.cold_start()?;
-    if fleet.setup.voters > 0 {
-        fleet.cut_off_few_voters()?;
-        fleet.settle()?;
-        return fleet.lose_all_but_voters();
-    }
     for _ in 0..3 {
         fleet.run_random_episode()?;
     }
     Ok(())
 }
 
-#[test]
-fn fleets_keep_their_promises() {
+fn run_history_with_voters(seed: u64) -> Verdict {
+    let (setup, mut rng) = (random_setup(seed), SimRng::new(seed, "voters"));
+    let voters = [3, 3, 3, 4, 5, 7][rng.below(6)];
+    let setup = Setup {
+        len: setup.len.max(voters + 1),
+        voters,
+        workers_have_list: rng.below(2) == 0,
+        ..setup
+    };
+    let mut fleet = Fleet::new(seed, setup);
+    fleet.cold_start()?;
+    for _ in 0..2 {
+        fleet.run_random_episode_with_voters()?;
+    }
+    Ok(())
+}
+
+#[track_caller]
+fn assert_histories_pass(run_history: fn(u64) -> Verdict) {
     let run = |seed| Some(format!("seed {seed}: {}", run_history(seed).err()?));
     let failures: Vec<_> = seeds(1..=200).filter_map(run).collect();
     assert!(failures.is_empty(), "{}", failures.join("\n"));
+}
+
+#[test]
+fn fleets_keep_their_promises() {
+    assert_histories_pass(run_history);
+}
+
+#[test]
+fn fleets_keep_their_promises_with_voters() {
+    assert_histories_pass(run_history_with_voters);
 }
 
 #[track_caller]

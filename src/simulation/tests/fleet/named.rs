@@ -8,10 +8,11 @@ use super::episodes::NOTICE_TIME;
 use super::workers::{DNS_LAG, Fleet, Setup, TOLERANCE, Verdict};
 use super::{check, started};
 use crate::engine::options::plain_options;
-use crate::tests::secs;
+use crate::tests::{assert_scenario_passes, secs};
 use crate::{FaultEffect, NodeId};
 use phalanx_protocol::Reachability::{Connected, CutOff};
-use phalanx_protocol::{AdmissionWait, ContactPoint, Event};
+use phalanx_protocol::{Awaited, ContactPoint, Event};
+use phalanx_test_support::seeds;
 
 /// How long a stop may last once the name is right.
 const RESUME_TIME: Duration = secs(180);
@@ -208,13 +209,9 @@ fn new_process_names_the_addresses_it_awaits() {
     fleet.cut_first(1).unwrap();
     fleet.network.restart(NodeId(0));
     fleet.expect_minority_stopped(secs(30)).unwrap();
-    let wait = fleet
-        .network
-        .membership(NodeId(0))
-        .unwrap()
-        .admission_wait();
+    let wait = fleet.network.membership(NodeId(0)).unwrap().awaited();
     let awaited = [1, 2].map(|number| ContactPoint::from(address(number)));
-    assert_eq!(wait, Some(AdmissionWait::Listed(awaited.to_vec())));
+    assert_eq!(wait, Some(Awaited::Listed(awaited.to_vec())));
 }
 
 #[test]
@@ -232,4 +229,31 @@ fn unresolved_name_keeps_restarted_minority_stopped() {
         }
         fleet.expect_minority_stopped(secs(60))
     });
+}
+
+/// The majority runs at addresses from which other members have left.
+#[test]
+fn reused_addresses_do_not_let_minority_resume() {
+    let text = "
+duration: 350s
+nodes:
+  dns: {add_after: 2s, remove_after: 10s}
+  config: {zeebe.gateway.cluster.contactPointsComplete: true}
+  groups:
+    - {name: old, count: 5, role: gateway}
+    - {name: new, count: 3, role: gateway, start: {later: true}}
+timeline:
+  - {at: 30s, leave: n3}
+  - {at: 33s, readdress: {node: n6, to: n3}}
+  - {at: 40s, leave: n4}
+  - {at: 43s, readdress: {node: n7, to: n4}}
+  - {at: 50s, leave: n5}
+  - {at: 53s, readdress: {node: n8, to: n5}}
+  - {id: split, at: 100s, cut: {a: n1..n2, b: n6..n8}}
+expect:
+  always:
+    - {reachability: {who: n6..n8, as: connected}, from: split.start}
+    - {reachability: {who: n1..n2, as: cut_off}, from: split.start + 15s}
+";
+    assert_scenario_passes(text, seeds(1..=10));
 }

@@ -50,6 +50,8 @@ pub(super) struct Setup {
     pub(super) has_udp: bool,
     /// How many of the first workers are voters.
     pub(super) voters: usize,
+    /// Whether the other workers are configured with the voters too.
+    pub(super) workers_have_list: bool,
 }
 
 impl Setup {
@@ -61,6 +63,7 @@ impl Setup {
             has_tls: false,
             has_udp: true,
             voters: 0,
+            workers_have_list: true,
         }
     }
 
@@ -138,7 +141,9 @@ impl Fleet {
         options.certificate = trust.as_ref().map(Into::into);
         options.contact_points_complete = self.setup.is_complete;
         options.membership.tombstone_ttl = TOMBSTONE_TTL;
-        options.voters = (0..self.setup.voters).map(voter_id).collect();
+        if number < self.setup.voters || self.setup.workers_have_list {
+            options.voters = (0..self.setup.voters).map(voter_id).collect();
+        }
         let contacts = self.contact_points(contacts);
         self.started_at.push(self.network.now());
         self.network.add_node(options, trust, contacts)
@@ -195,18 +200,22 @@ impl Fleet {
                 break;
             }
             let node = self.draw(1)[0];
-            match stop {
-                Stop::Crash => self.network.crash(node),
-                Stop::Leave => self.network.leave(node),
-                Stop::Vanish => {
-                    self.network.vanish(node);
-                    self.vanished_at.push(now);
-                }
-            }
+            self.stop(node, stop);
             stopped += 1;
         }
         if stopped > 0 {
             self.note(format!("{stop:?} {stopped}"));
+        }
+    }
+
+    pub(super) fn stop(&mut self, node: NodeId, stop: Stop) {
+        match stop {
+            Stop::Crash => self.network.crash(node),
+            Stop::Leave => self.network.leave(node),
+            Stop::Vanish => {
+                self.network.vanish(node);
+                self.vanished_at.push(self.network.now());
+            }
         }
     }
 

@@ -44,7 +44,7 @@ fn browser_dashboard_shows_joins_refusals_and_deaths() {
     let mut brokers = vec![start(0)];
     page.emulate("light", Viewport::DESKTOP);
     visit(&page, &fixture);
-    page.wait_for("#verdict", "This node has no quorum");
+    page.wait_for("#verdict", "This node is not connected yet");
     page.wait_for("#attention", "This node knows only 1 of 3 brokers.");
     brokers.extend([start(1), start(2)]);
     page.wait_for("#verdict", "All 3 members are alive");
