@@ -132,7 +132,12 @@ impl Placement {
             }
             zones.entry(zone).or_default().push(candidate);
         }
-        Ok(Self(Candidates::Zones(zones.into_values().collect())))
+        let zones: Vec<_> = zones.into_values().collect();
+        // If no ids share a zone, lookups can skip choosing each zone's best.
+        if zones.len() == seen.len() {
+            return Ok(Self(Candidates::Ids(zones.concat())));
+        }
+        Ok(Self(Candidates::Zones(zones)))
     }
 
     /// Returns the `count` highest-ranked ids for `key`, in order of preference.
