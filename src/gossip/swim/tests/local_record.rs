@@ -201,15 +201,17 @@ fn exhausted_incarnation_requests_new_generation() {
 }
 
 #[test]
-fn own_record_change_is_broadcast_when_enabled() {
+fn busy_node_only_broadcasts_changes_when_enabled() {
     for broadcast_updates in [false, true] {
         let config = SwimConfig {
             broadcast_updates,
             ..SwimConfig::lan()
         };
-        let mut swim = swim_with_members(config, &[record("a", 1, 0), record("b", 1, 0)]);
+        // The news of these members is still queued.
+        let others: Vec<_> = (0..20).map(|n| record(&format!("m{n}"), 1, 0)).collect();
+        let mut swim = swim_with_members(config, &others);
         swim.set_local(START, record("me", 1, 0));
-        let expected = if broadcast_updates { 2 } else { 0 };
+        let expected = if broadcast_updates { 20 } else { 0 };
         assert_eq!(sends(&drain(&mut swim)).len(), expected);
     }
 }

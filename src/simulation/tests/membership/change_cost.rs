@@ -34,7 +34,8 @@ fn gossip_sent(network: &Network) -> u64 {
     total(network, |it| it.sent(PacketKind::Gossip).packets)
 }
 
-/// Counts a node's handshake frames, which it sends at either end of a new connection.
+/// Counts a node's handshake frames, which it sends at either end of a new connection. They include
+/// the `Bye` that ends each connection.
 fn handshakes(network: &Network, node: NodeId) -> u64 {
     network.traffic(node).sent(PacketKind::Admission).packets
 }
@@ -83,11 +84,15 @@ fn leave_takes_few_datagrams_and_no_dial() {
         let (mut network, nodes) = settled(seed);
         let leaver = nodes[5];
         let (gossip, dials) = (gossip_sent(&network), handshakes(&network, leaver));
+        let open = network.membership(leaver).unwrap().stats().links as u64;
         let time = leave(&mut network, leaver);
         network.run_for(secs(5)).unwrap();
         let per_member = (gossip_sent(&network) - gossip) / nodes.len() as u64;
         println!("known after {time:?}, {per_member} datagrams per member");
-        assert_eq!(handshakes(&network, leaver), dials, "the leaver dialed");
+        assert!(
+            handshakes(&network, leaver) <= dials + open,
+            "the leaver dialed"
+        );
         assert!(per_member <= 9 && time <= Duration::from_millis(50));
     }
 }
