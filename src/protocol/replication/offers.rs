@@ -10,7 +10,8 @@ use std::collections::BTreeSet;
 use super::metadata::MetadataStore;
 use crate::context::MembershipContext;
 use crate::identities::IdentityVerifier;
-use phalanx_gossip::member::{Lifecycle, MemberId};
+use phalanx_gossip::member::MemberId;
+use phalanx_gossip::swim::Member;
 
 /// This reaches 98 % of the members. The rest find the content at any member that they ask.
 const FANOUT: usize = 4;
@@ -23,14 +24,15 @@ impl Offers {
     /// Arranges to offer a member's record.
     pub(crate) fn add(
         &mut self,
-        context: &MembershipContext,
+        context: &mut MembershipContext,
         metadata: &MetadataStore,
         id: MemberId,
     ) {
-        // The barrier's polls deliver a drain to every member, so only its metadata needs offers.
+        // A leaving member reaches everyone that it knows by itself, so only its metadata needs offers.
         let member = context.swim.member(id.as_str());
-        let is_draining = member.is_some_and(|it| it.record().lifecycle == Lifecycle::Draining);
-        if !is_draining || metadata.is_fetching(&id) {
+        if member.is_some_and(Member::is_leaving) && !metadata.is_fetching(&id) {
+            context.swim.offer(&[id], &[]);
+        } else {
             self.0.insert(id);
         }
     }

@@ -23,6 +23,8 @@ pub const LEAVE_ACKS: usize = 3;
 /// Tracks a leave announcement. The default value is idle, just like a completed one.
 #[derive(Debug, Default)]
 pub(crate) struct LeaveAnnouncer {
+    /// The `left` record and its mark.
+    update: Vec<u8>,
     unacked: BTreeSet<MemberIndex>,
     acks: usize,
     acks_needed: usize,
@@ -32,8 +34,9 @@ pub(crate) struct LeaveAnnouncer {
 
 impl LeaveAnnouncer {
     /// Starts announcing the leave to the given members, with the first round due immediately.
-    pub(crate) fn new(now: Timestamp, to: &[MemberIndex]) -> Self {
+    pub(crate) fn new(now: Timestamp, to: &[MemberIndex], update: Vec<u8>) -> Self {
         Self {
+            update,
             unacked: to.iter().copied().collect(),
             acks: 0,
             acks_needed: to.len().min(LEAVE_ACKS),
@@ -82,6 +85,10 @@ impl LeaveAnnouncer {
         }
     }
 
+    pub(crate) fn update(&self) -> &[u8] {
+        &self.update
+    }
+
     pub(crate) const fn acks(&self) -> usize {
         self.acks
     }
@@ -114,7 +121,7 @@ mod tests {
     #[test]
     fn leave_finishes_after_enough_acks() {
         for (n, needed) in [(1, 1), (2, 2), (3, 3), (10, 3)] {
-            let mut leave = LeaveAnnouncer::new(Timestamp::ZERO, &members(n));
+            let mut leave = LeaveAnnouncer::new(Timestamp::ZERO, &members(n), Vec::new());
             assert_eq!(
                 leave.step(Timestamp::ZERO, INTERVAL),
                 LeaveStep::Announce(members(n))
@@ -139,7 +146,7 @@ mod tests {
 
     #[test]
     fn leave_retries_unacked_members_up_to_limit() {
-        let mut leave = LeaveAnnouncer::new(Timestamp::ZERO, &members(2));
+        let mut leave = LeaveAnnouncer::new(Timestamp::ZERO, &members(2), Vec::new());
         let mut now = Timestamp::ZERO;
         assert_eq!(leave.step(now, INTERVAL), LeaveStep::Announce(members(2)));
         assert_eq!(leave.step(now, INTERVAL), LeaveStep::NotDue);

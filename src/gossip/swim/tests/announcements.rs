@@ -3,7 +3,7 @@
 use super::*;
 use crate::member::MetadataDigest;
 use crate::swim::spread::announcements::CHANGES_MAX;
-use crate::wire::delivery::Delivery::{self, Announcement, Gossip, Offer};
+use crate::wire::delivery::Delivery::{Announcement, Gossip, Offer};
 
 const NOW: Timestamp = Timestamp::from_secs(1_010);
 

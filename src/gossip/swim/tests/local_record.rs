@@ -231,7 +231,7 @@ fn draining_node_broadcasts_each_record() {
 #[test]
 fn node_does_not_refute_after_leaving() {
     let mut swim = swim_with_members(SwimConfig::lan(), &[record("a", 1, 0)]);
-    swim.leave(START);
+    swim.leave(START, Delivery::Gossip);
     let accused_update = accusation("me", (1, 0), AccusationKind::Dead, "a");
     receive(
         &mut swim,
@@ -246,8 +246,8 @@ fn node_does_not_refute_after_leaving() {
 #[test]
 fn leave_without_peers_finishes_immediately() {
     let mut swim = Swim::new(START, SwimConfig::lan(), record("me", 1, 0), 7);
-    swim.leave(START);
-    swim.leave(START);
+    swim.leave(START, Delivery::Gossip);
+    swim.leave(START, Delivery::Gossip);
     assert_eq!(drain(&mut swim), [SwimAction::LeaveFinished { acks: 0 }]);
     assert_eq!(swim.next_timeout(), None);
 }
@@ -255,7 +255,7 @@ fn leave_without_peers_finishes_immediately() {
 #[test]
 fn leave_finishes_without_acks() {
     let mut swim = swim_with_members(SwimConfig::lan(), &[record("a", 1, 0), record("b", 1, 0)]);
-    swim.leave(START);
+    swim.leave(START, Delivery::Gossip);
     let end = START + swim.context.config.probe_timeout * LEAVE_ATTEMPTS_MAX;
     let actions = run_until(&mut swim, end);
     assert!(actions.contains(&SwimAction::LeaveFinished { acks: 0 }));

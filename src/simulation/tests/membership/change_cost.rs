@@ -13,8 +13,12 @@ use phalanx_test_support::{quick_or_full, seeds};
 
 /// Returns a TLS cluster in which each member is connected to about a third of the others.
 fn settled(seed: u64) -> (Network, Vec<NodeId>) {
+    settled_with(NetworkOptions::default(), seed)
+}
+
+fn settled_with(options: NetworkOptions, seed: u64) -> (Network, Vec<NodeId>) {
     let (size, connections) = quick_or_full((24, 8), (200, 64));
-    let (mut network, nodes) = with_tls(size, NetworkOptions::default(), seed, valid_for(86_400));
+    let (mut network, nodes) = with_tls(size, options, seed, valid_for(86_400));
     for node in &nodes {
         network.start(*node);
         network.command(*node, |core, now| {
@@ -93,7 +97,25 @@ fn leave_takes_few_datagrams_and_no_dial() {
             handshakes(&network, leaver) <= dials + open,
             "the leaver dialed"
         );
-        assert!(per_member <= 9 && time <= Duration::from_millis(50));
+        assert!(per_member <= 5 && time <= Duration::from_millis(50));
+    }
+}
+
+/// The replies take this node over a second to read, which mustn't pass for silence.
+#[test]
+fn slow_leaver_dials_nobody() {
+    let options = NetworkOptions {
+        service_time: Duration::from_micros(100),
+        ..NetworkOptions::default()
+    };
+    for seed in seeds(31..=33) {
+        let (mut network, nodes) = settled_with(options.clone(), seed);
+        let leaver = nodes[5];
+        let open = network.membership(leaver).unwrap().stats().links as u64;
+        let before = handshakes(&network, leaver);
+        network.slow(leaver, 12_000 / nodes.len() as u32);
+        leave(&mut network, leaver);
+        assert!(handshakes(&network, leaver) <= before + open);
     }
 }
 
