@@ -11,9 +11,12 @@
 //!    its next probe, and gossips it as usual. So does the announcer.
 //!
 //! A [busy](Swim::is_busy) node neither announces nor offers. It gossips, which packs many records
-//! into each datagram.
+//! into each datagram. So does a node that changes its record at the same moment as another.
 
 use std::sync::Arc;
+use std::time::Duration;
+
+use rand::RngExt;
 
 use super::index::MemberIndex;
 use super::spread::announcements::CHANGES_MAX;
@@ -23,6 +26,9 @@ use crate::wire::barrier::{BarrierMessage, JOINERS_MAX};
 use crate::wire::delivery::Delivery;
 use crate::wire::update::RecordRef;
 use phalanx_common::Timestamp;
+
+/// A node waits up to a millisecond for every this many members before announcing its own change.
+const MEMBERS_PER_MILLI: usize = 4;
 
 impl Swim {
     /// Acts on how a member's current record arrived, and ignores any other record.
@@ -61,8 +67,15 @@ impl Swim {
                 self.context.push(SwimAction::Offer(id));
             }
         }
-        if delivery == Delivery::Announcement {
+        let announcements = &mut self.dissemination.announcements;
+        if delivery == Delivery::Announcement
+            && (is_new || !announcements.announced.contains(index))
+        {
+            let has_collided = announcements.local_due.take().is_some();
             self.remember_announcement(now, index, record.lifecycle);
+            if has_collided {
+                self.publish(self.context.config.broadcast_updates);
+            }
         }
     }
 
@@ -91,8 +104,8 @@ impl Swim {
         }
     }
 
-    /// Sends a member a barrier's poll or reply in a datagram. A poll about a drain also announces
-    /// it, in case the member missed the first announcement.
+    /// Sends a member a barrier's poll or reply in a datagram. A poll also announces this node's
+    /// record, in case the member has missed it.
     pub fn send_barrier(&mut self, to: &MemberId, message: &BarrierMessage) {
         if let Some(to) = self.view.members.find(to.as_str()) {
             self.messages().send_barrier(to, message);
@@ -114,6 +127,21 @@ impl Swim {
         (joiners.len() < JOINERS_MAX).then(|| members.filter(|it| it.state().is_live()))
     }
 
+    /// Spreads a change to this node's own record.
+    ///
+    /// A shared timer or a configuration push can make every member change at once, before any of
+    /// them is busy. Each therefore waits for a random moment, and only the first gets to announce.
+    pub(super) fn announce_local_change(&mut self, now: Timestamp) {
+        let millis_max = self.view.live_len() / MEMBERS_PER_MILLI;
+        let delay = if self.is_busy(now) {
+            Duration::ZERO
+        } else {
+            Duration::from_millis(self.context.rng.random_range(0..=millis_max as u64))
+        };
+        self.dissemination.announcements.local_due = Some(now + delay);
+        self.send_announcements(now);
+    }
+
     /// Announces this node's record or a joiner's, unless this node is busy or no member would get
     /// it. Returns whether it did.
     pub(super) fn announce(&mut self, now: Timestamp, about: MemberIndex) -> bool {
@@ -131,13 +159,23 @@ impl Swim {
         let update = Delivery::Announcement.mark(member.encoded()).into();
         let announcements = &mut self.dissemination.announcements;
         announcements.enqueue(recipients.into_iter(), &update);
-        self.send_announcements(now);
+        self.send_burst(now);
         self.remember_announcement(now, about, lifecycle);
         self.context.push(SwimAction::Offer(id));
         true
     }
 
+    /// Sends the announcements that are due.
     pub(super) fn send_announcements(&mut self, now: Timestamp) {
+        let local_due = &mut self.dissemination.announcements.local_due;
+        if local_due.take_if(|at| *at <= now).is_some() {
+            let is_announced = self.announce(now, MemberIndex::LOCAL);
+            self.publish(!is_announced && self.context.config.broadcast_updates);
+        }
+        self.send_burst(now);
+    }
+
+    fn send_burst(&mut self, now: Timestamp) {
         for (to, update) in self.dissemination.announcements.next_burst(now) {
             self.messages().broadcast(&[to], &update);
         }
@@ -155,7 +193,7 @@ impl Swim {
 
     fn remember_announcement(&mut self, now: Timestamp, about: MemberIndex, lifecycle: Lifecycle) {
         let announced = &mut self.dissemination.announcements.announced;
-        // A drain, its repeats and the leave that follows amount to one change.
+        // A drain and the leave that follows it amount to one change.
         if lifecycle != Lifecycle::Active {
             announced.retain(|index| index != about);
         }

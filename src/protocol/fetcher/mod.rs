@@ -172,7 +172,8 @@ impl<T: Wanted> Fetcher<T> {
         let is_repeat = fetch.sender.replace(sender.clone()).as_ref() == Some(&sender);
         let was_announced = std::mem::replace(&mut fetch.is_announced, is_announced);
         match fetch.stage {
-            Stage::Dial(_) | Stage::Requested(_) | Stage::Delivered => {}
+            Stage::Requested(_) | Stage::Delivered => {}
+            Stage::Dial(_) if delivery != Delivery::Offer => {}
             _ if is_announced => {
                 fetch.poll_at = offer_deadline;
                 self.set_stage(owner, Stage::Waiting(offer_deadline));
@@ -281,6 +282,16 @@ impl<T: Wanted> Fetcher<T> {
         for owner in owners.iter().filter(|_| silent.is_none()) {
             self.mark_answered(owner);
         }
+        // After a partition, most connections could be dead, and each would take a stall timeout to
+        // rule out. The sender has just been heard from.
+        if cause == MissCause::Delayed && !context.swim.prober().is_slow() {
+            for owner in &owners {
+                let fetch = &self.by_owner[owner];
+                if let Some(sender) = fetch.sender.clone().filter(|_| fetch.misses < POLLS_MAX) {
+                    self.set_stage(owner, Stage::Dial(sender));
+                }
+            }
+        }
         owners
     }
 
@@ -306,11 +317,7 @@ impl<T: Wanted> Fetcher<T> {
             };
             let at = context.now + jitter.apply((RETRY_DELAY * factor).min(RETRY_DELAY_MAX));
             fetch.poll_at = at;
-            // After a partition, most connections could be dead, and each would take a stall timeout
-            // to rule out. The sender has just been heard from.
-            let is_polling = fetch.misses < POLLS_MAX;
-            let sender = (fetch.sender.clone()).filter(|_| silent.is_some() && is_polling);
-            self.set_stage(owner, sender.map_or(Stage::Waiting(at), Stage::Dial));
+            self.set_stage(owner, Stage::Waiting(at));
         }
         owners
     }

@@ -27,6 +27,8 @@ pub(crate) struct Announcements {
     pub(crate) announced: RecentMembers<CHANGES_MAX>,
     /// The members that joined through this node.
     pub(crate) joiners: RecentMembers<JOINERS_MAX>,
+    /// When to announce this node's own record, if that is still to come.
+    pub(crate) local_due: Option<Timestamp>,
     /// The marked records that this node has yet to send, and their recipients.
     unsent: VecDeque<(MemberIndex, Arc<[u8]>)>,
     next_burst_at: Timestamp,
@@ -39,7 +41,7 @@ impl Announcements {
 
     /// Takes the datagrams that are due.
     pub(crate) fn next_burst(&mut self, now: Timestamp) -> Vec<(MemberIndex, Arc<[u8]>)> {
-        if self.next_timeout().is_none_or(|at| now < at) {
+        if now < self.next_burst_at {
             return Vec::new();
         }
         if self.unsent.len() <= BURST_LEN {
@@ -61,7 +63,8 @@ impl Announcements {
     }
 
     pub(crate) fn next_timeout(&self) -> Option<Timestamp> {
-        (!self.unsent.is_empty()).then_some(self.next_burst_at)
+        let burst = (!self.unsent.is_empty()).then_some(self.next_burst_at);
+        burst.into_iter().chain(self.local_due).min()
     }
 }
 
@@ -82,6 +85,10 @@ impl<const MAX: usize> RecentMembers<MAX> {
 
     fn expire(&mut self, now: Timestamp) {
         while self.0.pop_back_if(|(_, at)| *at <= now).is_some() {}
+    }
+
+    pub(crate) fn contains(&self, index: MemberIndex) -> bool {
+        self.0.iter().any(|(other, _)| *other == index)
     }
 
     /// Returns the number of entries, counting a member once for each time that it was added.

@@ -62,8 +62,9 @@ fn change_is_announced_once_at_every_size() {
 fn large_announcement_is_paced() {
     let mut swim = settled(&members(1_000));
     change_own_record(&mut swim, NOW);
-    let first = sent(&drain(&mut swim), Announcement).len();
-    let rest = run_until(&mut swim, NOW + Duration::from_millis(50));
+    let due = swim.next_timeout().unwrap();
+    let first = sent(&run_until(&mut swim, due), Announcement).len();
+    let rest = run_until(&mut swim, due + Duration::from_millis(50));
     assert_eq!((first, sent(&rest, Announcement).len()), (256, 744));
 }
 
@@ -79,7 +80,8 @@ fn announcement_skips_members_that_would_dial() {
     };
     let mut swim = settled(&[record("m0", 1, 0), without_udp, previous_release]);
     change_own_record(&mut swim, NOW);
-    assert_eq!(sent(&drain(&mut swim), Announcement), ["m0: me"]);
+    let actions = run_until(&mut swim, NOW + Duration::from_secs(1));
+    assert_eq!(sent(&actions, Announcement), ["m0: me"]);
 }
 
 #[test]
@@ -140,8 +142,20 @@ fn frequent_changes_are_gossiped_instead() {
     assert!(!actions.iter().any(|it| matches!(it, SwimAction::Offer(_))));
     assert!(sent(&actions, Gossip).iter().any(|it| it.ends_with("m2")));
 
+    run_until(&mut swim, NOW + Duration::from_secs(3));
     change_own_record(&mut swim, NOW + Duration::from_secs(3));
-    assert_eq!(sent(&drain(&mut swim), Announcement).len(), 3);
+    let actions = run_until(&mut swim, NOW + Duration::from_secs(4));
+    assert_eq!(sent(&actions, Announcement).len(), 3);
+}
+
+#[test]
+fn simultaneous_change_is_gossiped_instead() {
+    let mut swim = settled(&members(1_000));
+    change_own_record(&mut swim, NOW);
+    deliver(&mut swim, NOW, &record("m1", 1, 1), Announcement);
+    let actions = run_until(&mut swim, NOW + Duration::from_secs(1));
+    assert!(sent(&actions, Announcement).is_empty());
+    assert!(sent(&actions, Gossip).iter().any(|it| it.ends_with("me")));
 }
 
 #[test]

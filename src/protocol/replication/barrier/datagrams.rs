@@ -226,12 +226,10 @@ impl BarrierPoll {
         context.now + (self.timeout / SENDS_MAX).max(context.swim.prober().patience())
     }
 
-    /// Polls the member over a connection, preceded by the drain that it may have missed.
+    /// Polls the member over a connection, preceded by the record that it may have missed.
     fn request(self, context: &mut MembershipContext) {
-        if let PropagationBarrier::Draining(_) = self.update {
-            let body = context.swim.local_record_body();
-            context.links_mut().send_body(&self.member, body);
-        }
+        let body = context.swim.local_record_body();
+        context.links_mut().send_body(&self.member, body);
         let request = self.update.to_request(context.local.generation());
         let (owner, deadline) = (RequestOwner::Barrier(self.tag), context.now + self.timeout);
         context.request(&self.member, owner, request, deadline);

@@ -11,7 +11,7 @@
 //! ```
 //!
 //! Polls travel in datagrams where they can, as the `datagrams` module describes, and as requests
-//! otherwise. Either way, a poll about a drain also delivers the draining record.
+//! otherwise. Either way, a poll also delivers A's latest record.
 //!
 //! Joiners complicate this, since a joiner may have copied B's view just before the update arrived.
 //! B therefore withholds its confirmation while any joiner has received B's view but isn't a member

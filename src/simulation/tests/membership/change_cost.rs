@@ -185,3 +185,20 @@ fn frequent_changes_are_batched() {
         assert!(per_second < 30);
     }
 }
+
+/// If all of these changes were announced, each member would get 40 datagrams before any offer.
+#[test]
+fn simultaneous_changes_are_batched() {
+    for seed in seeds(31..=33) {
+        let (mut network, nodes) = formed(40, NetworkOptions::default(), seed);
+        network.run_for(secs(20)).unwrap();
+        let before = gossip_sent(&network);
+        for owner in &nodes {
+            set_metadata(&mut network, *owner, "high".into());
+        }
+        network.run_for(secs(1)).unwrap();
+        let per_member = (gossip_sent(&network) - before) / 40;
+        println!("{per_member} datagrams per member");
+        assert!(per_member < 40);
+    }
+}
