@@ -84,17 +84,19 @@ function pageAnchors(read, lists) {
 }
 
 /**
- * Returns the panel with the keyboard's focus, the selection or the pointer, or else the row that fills most of the window.
+ * Returns the panel with the keyboard's focus, the selection or the pointer, or the one that a link led to. Failing
+ * that, returns the row that fills the most of the window, among those that start above its middle.
  * @param {HTMLElement[]} shown
  */
 function panelsBeingRead(shown) {
   const selection = getSelection();
   const selected = selection?.isCollapsed ? null : selection?.anchorNode?.parentElement;
-  const clues = [document.querySelector("section :focus-visible"), selected, document.querySelector("section:hover")];
+  const clues = [document.querySelector("section :focus-visible"), selected, document.querySelector("section:hover"), document.querySelector("section :target")];
   const used = clues.map((clue) => clue && isInView(clue) && clue.closest("section")).find(Boolean);
   if (used) return [used];
-  const [largest] = shown.toSorted((one, other) => heightInView(other) - heightInView(one));
-  return shown.filter((panel) => panel.offsetTop === largest.offsetTop);
+  const upper = shown.filter((panel) => panel.getBoundingClientRect().top < innerHeight / 2);
+  const [largest] = upper.toSorted((one, other) => heightInView(other) - heightInView(one));
+  return upper.filter((panel) => panel.offsetTop === largest.offsetTop);
 }
 
 /** @type {(line: Element, scroller: Element) => number} */

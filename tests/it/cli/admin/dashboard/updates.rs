@@ -206,9 +206,10 @@ fn browser_dashboard_holds_each_panel_still_while_another_resizes() {
         );
     };
 
+    // Lengthen the list, so that the page can scroll to it without needing many events.
+    page.run("timeline.style.minHeight = '27rem'");
     for viewport in [Viewport::LAPTOP, Viewport::PHONE] {
         page.emulate("light", viewport);
-        // Scrolling to the last panel leaves no room below it for the page to shrink into.
         for panel in ["#timeline-title", "#certificates-title"] {
             for change in [&add_keys as &dyn Fn(), &remove_keys] {
                 page.run(&format!(
@@ -218,6 +219,11 @@ fn browser_dashboard_holds_each_panel_still_while_another_resizes() {
             }
         }
     }
+
+    // A short last panel never reaches the top of the window, but the link to it gives it away.
+    page.run("timeline.style.minHeight = ''");
+    page.run("document.querySelector('nav a:last-child').click()");
+    assert_stays_put("#timeline-title", &add_keys);
 
     // The pointer shows what is being read, even if another panel takes up more of the window.
     page.emulate("light", Viewport::LAPTOP);
