@@ -169,18 +169,25 @@ impl<'a> Name<'a> {
             };
             let (rest, leading) = strip_sections(sections);
             let has_parent = SECTION_WORDS.iter().any(|word| rest.ends_with(word));
-            leading + usize::from(has_parent) >= 2 && is_words(rest)
+            self.section.is_ours() && leading + usize::from(has_parent) >= 2 && is_words(rest)
         })
     }
 
-    /// Finds the protection whose own name appears anywhere after two section names, as in
-    /// `zeebe.broker.network.clientAuth.enabled`.
+    /// Finds the protection whose own name starts a longer name, as in `tls.clientAuth.enabled`.
+    /// After two of our section names it can appear anywhere, and even `token` counts.
     fn contained_protection(&self) -> Option<&'static SettingKey> {
+        let is_private = self.is_script_variable() && !mentions_tls(self.written);
+        if is_private || self.is_unrelated_variable() || self.section == Section::Foreign {
+            return None;
+        }
         let (rest, leading) = strip_sections(&self.letters);
+        let is_among_ours = self.section.is_ours() && leading >= 2;
         let contained = self.protections().filter(|key| {
             let name = normalize(key.spec.name.split('.').next().unwrap_or_default());
             let found = rest.split_once(file_stem(&name).unwrap_or(&name));
-            leading >= 2 && found.is_some_and(|(before, _)| is_words(before))
+            found.is_some_and(|(before, _)| {
+                (is_among_ours && is_words(before)) || (before.is_empty() && !key.is_token())
+            })
         });
         // Both `token` and `tokenFile` are candidates for `tokenPath`.
         contained.max_by_key(|key| {
@@ -190,11 +197,9 @@ impl<'a> Name<'a> {
         })
     }
 
-    /// Returns the protections that a name in this section could refer to, apart from the TLS
-    /// switches, whose name is too common.
+    /// Returns the protections among [`Self::keys`], apart from the TLS switch.
     fn protections(&self) -> impl Iterator<Item = &'static SettingKey> {
-        let keys = self.keys().filter(|_| self.section.is_ours());
-        keys.filter(|key| key.guards_access() && !is_switch(key))
+        (self.keys()).filter(|key| key.guards_access() && !is_switch(key))
     }
 
     /// Returns the management port's keys or the role's, whichever the name is about.

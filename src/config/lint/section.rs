@@ -52,7 +52,7 @@ const PREFIXES: &[(&str, Section)] = &[
     ("springconfigname", Section::Import),
     ("zeebe", Section::Open),
     ("zeebebrokercluster", Section::Guarded),
-    ("zeebebrokerdatabackup", Section::Foreign),
+    ("zeebebrokerdatabackupazure", Section::Foreign),
     ("zeebebrokerexporters", Section::Foreign),
     ("zeebebrokergatewaynetwork", Section::Foreign),
     ("zeebebrokergatewaysecurity", Section::ClientSecurity),
