@@ -9,7 +9,7 @@ use super::error::ErrorReport;
 use super::output::{print_stderr, warnings};
 use phalanx_common::escape_line;
 use phalanx_config::schema::table;
-use phalanx_config::{ConfigError, mask_tokens};
+use phalanx_config::{ConfigError, is_pasted_token, mask_tokens};
 use phalanx_gossip::member::Role;
 
 /// How a command failed. The numeric codes are part of the public interface.
@@ -79,8 +79,24 @@ impl CommandError {
             .warnings
             .iter()
             .map(|text| escape_line(&format!("warning: {text}")));
-        warnings.chain(self.reports.iter().map(ErrorReport::render))
+        let reports = self.reports.iter().map(ErrorReport::render);
+        warnings.chain(reports).map(mask_arguments)
     }
+}
+
+/// Masks any argument that seems to be a secret, such as a password given in place of its file.
+fn mask_arguments(mut message: String) -> String {
+    for argument in env::args_os().skip(1) {
+        let argument = argument.to_string_lossy();
+        let flag = argument
+            .strip_prefix("--")
+            .and_then(|it| it.split_once('='));
+        let value = flag.map_or(&*argument, |(_, value)| value);
+        if is_pasted_token(value) {
+            message = message.replace(value, &mask_tokens(value));
+        }
+    }
+    message
 }
 
 impl From<ConfigError> for CommandError {

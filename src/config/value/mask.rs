@@ -40,7 +40,8 @@ pub(crate) fn masked_path(file: &Path) -> PathBuf {
 }
 
 /// Returns whether a path that names no file seems to be a token, or an address with one.
-pub(crate) fn is_pasted_token(path: &str) -> bool {
+#[must_use]
+pub fn is_pasted_token(path: &str) -> bool {
     // Base64 can start with a slash too, but paths rarely end in `=`.
     let is_anchored = path.starts_with(['/', '.', '~']) && !path.ends_with('=');
     let is_address = path.split_once('@').is_some_and(|(before, host)| {

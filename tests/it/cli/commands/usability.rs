@@ -92,6 +92,9 @@ fn token_in_place_of_a_value_is_never_printed() {
         "members --state TOKEN",
         "simulate a.yaml --seeds TOKEN",
         "simulate a.yaml --seeds 1..TOKEN",
+        "simulate TOKEN",
+        "certs inspect TOKEN",
+        "certs node out --id 0 --ca=TOKEN",
         // The resolver refuses an empty label without sending a query.
         "status --admin TOKEN..invalid",
     ] {
