@@ -1,5 +1,6 @@
 //! Snapshots of the members available for work, and key ownership among them.
 
+use std::cell::Cell;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::{slice, vec};
@@ -11,6 +12,10 @@ use crate::ranking::{Rank, highest, rank};
 use phalanx_gossip::member::{Generation, Lifecycle, MemberId, Metadata, Role};
 use phalanx_gossip::swim::Member;
 use phalanx_gossip::wire::hash::short_hash;
+
+thread_local! {
+    static METADATA_READS: Cell<u64> = const { Cell::new(0) };
+}
 
 /// A snapshot of the members available for work, sorted by id.
 ///
@@ -176,7 +181,7 @@ impl LiveView {
     #[doc(alias = "discover")]
     #[must_use]
     pub fn with(&self, key: &str, value: &str) -> Self {
-        self.filter(|member| member.metadata.get(key) == Some(value.as_bytes()))
+        self.filter(|member| member.metadata().get(key) == Some(value.as_bytes()))
     }
 
     /// Returns a new view containing only the members for which `keep` returns `true`.
@@ -336,13 +341,20 @@ impl LiveMember {
     /// Returns the metadata value for `key`, or `None` if it is missing or isn't valid UTF-8.
     #[must_use]
     pub fn get(&self, key: &str) -> Option<&str> {
-        str::from_utf8(self.metadata.get(key)?).ok()
+        str::from_utf8(self.metadata().get(key)?).ok()
     }
 
     /// Returns all of the member's metadata, including binary values.
     #[must_use]
     pub fn metadata(&self) -> &Metadata {
+        METADATA_READS.set(METADATA_READS.get().wrapping_add(1));
         &self.metadata
+    }
+
+    /// Returns how often this thread has read a member's metadata, which shows whether an
+    /// application's filter depends on it.
+    pub(crate) fn metadata_reads() -> u64 {
+        METADATA_READS.get()
     }
 
     /// Ranks this member for a hashed key. The highest-ranked member owns the key.

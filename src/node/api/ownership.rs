@@ -18,11 +18,10 @@ impl Node {
     /// briefly, may go unnoticed, so **cached values also need a lifetime**. A tenure isn't a fencing
     /// token either, since each node counts for itself and two members can briefly own the same key.
     ///
-    /// A node only serves from a complete view. After a pause, a cut-off or a wait to be connected
-    /// during which it met new members, the result stays `None` for about three seconds more while
-    /// the remaining members arrive. It is also `None` if the node has heard of a change but no
-    /// member has answered its requests for the details within `failure_timeout`, as happens when
-    /// TCP is blocked and UDP isn't.
+    /// After a pause, a cut-off or a wait to be connected during which the node met new members, the
+    /// result stays `None` for about three seconds more while the remaining members arrive. It is
+    /// also `None` if the node has heard of a new member but nobody has answered its requests for
+    /// the details within `failure_timeout`, as happens when its TCP is blocked and its UDP isn't.
     ///
     /// This is cheap enough to call for every request. Only the first call takes a lock, and the
     /// result is correct even if the node has yet to notice that its process was paused.
@@ -55,9 +54,10 @@ impl Node {
     /// Like [`Node::tenure`], for keys that are divided among the members that `keep` accepts.
     ///
     /// `keep` may look at a member's id, role and metadata, and is also called with members' earlier
-    /// entries to find out whether the key has been away. Once a metadata key has had more than 16
-    /// values on a member, changes to its value are no longer tracked, so filter on a state rather
-    /// than on a measurement such as load.
+    /// entries to find out whether the key has been away. Only 64 distinct entries are kept per
+    /// member, so if `keep` reads metadata, tenures can also change whenever a member has published
+    /// 32 new values, such as its load. The result is `None` while new metadata can't be fetched from
+    /// anybody.
     ///
     /// A node whose new metadata makes `keep` accept it should
     /// [wait for the change to propagate](Node::wait_metadata_propagated) before serving, since the
@@ -85,7 +85,8 @@ impl Node {
             let (departures, local, key) = (&it.departures, it.local.as_ref()?, key.as_ref());
             let departed = departures.last_return(&it.view, local, key, &mut keep)?;
             let changed = departures.last_return_by_metadata(local, key, keep);
-            Some(it.epoch + departed.max(changed.unwrap_or(0)))
+            let tenure = it.epoch + it.metadata_epoch + departed.max(changed.unwrap_or(0));
+            (!it.is_missing_metadata).then_some(tenure)
         })?
     }
 

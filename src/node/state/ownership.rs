@@ -46,6 +46,9 @@ pub(crate) struct Ownership {
     /// This node's entry in `view`, unless it is draining.
     pub(crate) local: Option<LiveMember>,
     pub(crate) departures: Arc<Departures>,
+    /// Like `epoch`, but for the breaks in which this node couldn't follow members' metadata.
+    pub(crate) metadata_epoch: u64,
+    pub(crate) is_missing_metadata: bool,
     is_serving: bool,
     /// The last view in which this node was serving.
     served_view: Option<Arc<LiveView>>,
@@ -69,6 +72,8 @@ impl OwnershipPublisher {
                 served_view: is_serving.then(|| Arc::clone(&view)),
                 view,
                 departures: Arc::default(),
+                metadata_epoch: 0,
+                is_missing_metadata: core.is_missing_metadata(now),
                 is_serving,
             })
         });
@@ -90,6 +95,14 @@ impl OwnershipPublisher {
         let mut next = Ownership::clone(&previous);
         next.view = Arc::clone(view);
         next.is_serving = is_serving;
+        next.is_missing_metadata = core.is_missing_metadata(now);
+        if next.is_missing_metadata && !previous.is_missing_metadata {
+            next.metadata_epoch += 1;
+            warn_of_missing(core, "new metadata", "tenure_among");
+        }
+        if previous.is_serving && core.is_missing_members(now) {
+            warn_of_missing(core, "a new member", "tenure");
+        }
         if is_serving {
             next.epoch += u64::from(!previous.is_serving);
             next.served_view = Some(Arc::clone(view));
@@ -178,6 +191,7 @@ impl Ownership {
 
     fn is_same_as(&self, other: &Self) -> bool {
         (self.epoch, self.is_serving) == (other.epoch, other.is_serving)
+            && self.is_missing_metadata == other.is_missing_metadata
             && Arc::ptr_eq(&self.view, &other.view)
             && Arc::ptr_eq(&self.departures, &other.departures)
     }
@@ -203,6 +217,14 @@ impl Ownership {
         ids.dedup();
         ids
     }
+}
+
+fn warn_of_missing(core: &Membership, what: &str, method: &str) {
+    tracing::warn!(
+        node = %core.local().id(),
+        remedy = "check that this node can reach other members' cluster ports over TCP",
+        "no member has answered requests about {what}; `{method}` will return `None` until one does"
+    );
 }
 
 /// Returns the member that an output reports as dead, draining or departed.

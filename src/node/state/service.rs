@@ -13,12 +13,12 @@ pub(super) enum Service {
     /// The node has yet to become ready.
     #[default]
     Starting,
-    /// The node became ready with this many live members, and has yet to be connected.
+    /// The node became ready with these live members, and has yet to be connected.
     Joined {
-        live_len: usize,
+        ids_hash: u64,
     },
     Active,
-    /// The node isn't ready or connected, or can't fetch what it has heard about.
+    /// The node isn't ready or connected, or can't add a member that it has heard of.
     Stopped,
     /// The node could serve, but its view may still be filling.
     CatchingUp {
@@ -31,13 +31,14 @@ impl Service {
     pub(super) fn next(self, core: &Membership, now: Timestamp) -> Self {
         let swim = core.swim();
         let reachability = core.discovery().is_ready().then(|| core.reachability(now));
-        let may_serve = reachability == Some(Reachability::Connected) && !core.is_behind(now);
-        let live_len = swim.view().live_len();
+        let may_serve =
+            reachability == Some(Reachability::Connected) && !core.is_missing_members(now);
+        let ids_hash = swim.view().ids_hash();
         match self {
             Self::Starting if reachability.is_none() => self,
-            Self::Starting => Self::Joined { live_len }.next(core, now),
-            Self::Joined { live_len: joined }
-                if joined != live_len || reachability == Some(Reachability::CutOff) =>
+            Self::Starting => Self::Joined { ids_hash }.next(core, now),
+            Self::Joined { ids_hash: joined }
+                if joined != ids_hash || reachability == Some(Reachability::CutOff) =>
             {
                 Self::Stopped.next(core, now)
             }

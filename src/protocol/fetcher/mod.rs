@@ -198,9 +198,9 @@ impl<T: Wanted> Fetcher<T> {
         was_unanswered.then_some(since)
     }
 
-    /// Returns when the oldest fetch that no member has replied to began.
-    pub(crate) fn unanswered_since(&self) -> Option<Timestamp> {
-        self.unanswered.first().map(|(since, _)| *since)
+    /// Returns the start and owner of each fetch that no member has replied to, oldest first.
+    pub(crate) fn unanswered(&self) -> impl Iterator<Item = (Timestamp, &MemberId)> {
+        self.unanswered.iter().map(|(since, owner)| (*since, owner))
     }
 
     pub(crate) fn remove(&mut self, owner: &MemberId) -> Option<T> {

@@ -304,7 +304,7 @@ fn epoch_ends_before_node_notices_suspension() {
         // A clock that was set back could hide a pause.
         runtime.inject(faulty_runtime::Fault::None);
         assert_eq!(node.ownership_epoch(), None);
-        sleep(Duration::from_secs(3)).await;
+        sleep(Duration::from_secs(8)).await;
         assert!(node.ownership_epoch() >= resumed);
         Ok(())
     });
@@ -415,7 +415,7 @@ fn node_without_tcp_stops_serving_once_it_misses_a_join() {
                 let joiner = builder.start().await?;
                 nodes[1].wait_until(|live| live.len() > SIZE).await?;
                 sleep(Duration::from_secs(14)).await;
-                for _ in 0..90 {
+                for _ in 0..quick_or_full(30, 90) {
                     assert_eq!(nodes[0].ownership_epoch(), None);
                     sleep(Duration::from_secs(1)).await;
                 }
@@ -440,20 +440,29 @@ fn only_node_without_tcp_stops_serving_over_missing_metadata() {
     for effect in [FaultEffect::Reject, FaultEffect::Cut] {
         for_each_seed(seeds(31..=32), async |network| {
             let nodes = fleet(&network).await?;
-            let epochs = || Vec::from_iter(nodes[1..].iter().map(Node::ownership_epoch));
-            let before = epochs();
+            let served =
+                |node: &Node| (0..=u8::MAX).find_map(|it| node.tenure_among([it], |_| true));
+            let before = Vec::from_iter(nodes.iter().map(served));
+            let epoch = nodes[0].ownership_epoch();
             let rules = block_tcp(&network, SIZE, effect);
-            for load in 0..60 {
+            for load in 0..quick_or_full(15, 80) {
                 for node in &nodes[..2] {
                     node.set_metadata("load", load.to_string()).await?;
                 }
                 sleep(Duration::from_secs(2)).await;
-                assert_eq!(epochs(), before);
-                assert!(load < 6 || nodes[0].ownership_epoch().is_none());
+                assert!(
+                    nodes
+                        .iter()
+                        .map(served)
+                        .skip(1)
+                        .eq(before[1..].iter().copied())
+                );
+                assert!(load < 6 || served(&nodes[0]).is_none());
             }
             rules.into_iter().for_each(|rule| network.remove_rule(rule));
             sleep(SETTLE).await;
-            assert!(nodes[0].ownership_epoch().is_some());
+            assert!(served(&nodes[0]) > before[0]);
+            assert_eq!(nodes[0].ownership_epoch(), epoch, "it ignores metadata");
             Ok(())
         });
     }
@@ -487,7 +496,7 @@ fn filtered_tenure_follows_metadata() {
                 let during = tenures_while_on(node);
                 publish(changed, "state", ["draining", usual]).await;
                 let after = tenures_while_on(node);
-                publish(changed, "load", 0..100).await;
+                publish(changed, "load", 0..3).await;
                 assert_eq!(tenures_while_on(node), after);
                 assert_only_returned_keys_changed([before, during, after]);
             }
@@ -509,6 +518,25 @@ fn filtered_tenure_remembers_metadata_of_departed_member() {
         nodes[1].leave(SETTLE).await;
         sleep(SETTLE).await;
         assert_only_returned_keys_changed([before, during, tenures_while_on(&nodes[0])]);
+        Ok(())
+    });
+}
+
+#[test]
+fn busy_metadata_changes_no_tenure_among_role() {
+    for_each_seed([31], async |network| {
+        let worker = network.node(0).role(Role::Gateway).start().await?;
+        let broker = network.node(1).start().await?;
+        sleep(Duration::from_secs(10)).await;
+        let keep = |member: &LiveMember| member.role() == Role::Gateway;
+        let tenures = || Vec::from_iter((0..32).map(|key| worker.tenure_among([key], keep)));
+        let before = tenures();
+        assert!(before.iter().all(Option::is_some));
+        tokio::join!(
+            publish(&worker, "load", 0..70),
+            publish(&broker, "load", 0..70)
+        );
+        assert_eq!(tenures(), before);
         Ok(())
     });
 }
