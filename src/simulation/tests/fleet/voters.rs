@@ -9,7 +9,7 @@ use phalanx_protocol::Reachability::{Connected, CutOff};
 
 impl Fleet {
     pub(super) fn run_random_episode_with_voters(&mut self) -> Verdict {
-        match self.rng.below(10) {
+        match self.rng.below(11) {
             0..3 => self.cut_off_few_voters(),
             3..6 => self.restart_side_without_voters(),
             6 => self.restart_side_with_voters(),
@@ -18,6 +18,7 @@ impl Fleet {
                 let stop = [Stop::Crash, Stop::Leave, Stop::Vanish][self.rng.below(3)];
                 self.stop_most_voters(stop)
             }
+            9 => self.grow_isolated_side(),
             _ => self.lose_all_but_voters(),
         }?;
         self.settle()
@@ -65,6 +66,28 @@ impl Fleet {
         self.restart_all(&self.workers.clone());
         self.expect_minority_stopped(secs(60))?;
         self.expect_within(secs(0), &self.workers.clone(), Connected)?;
+        self.network.remove_rule(cut);
+        self.note("heal".to_owned());
+        self.rejoin_within(TOLERANCE)
+    }
+
+    /// Starts workers beside an isolated one, which is too slow to have suspected all the voters.
+    fn grow_isolated_side(&mut self) -> Verdict {
+        let mut voters = self.take_voters();
+        self.away = self.draw(1);
+        self.workers.append(&mut voters);
+        let contacts = self.away.clone();
+        let joiners: Vec<_> = (0..9).map(|_| self.add_worker(&contacts)).collect();
+        let cut = self.cut_with(&joiners);
+        self.expect_only_voters_side_connected()?;
+        for node in &joiners {
+            self.network.start(*node);
+        }
+        self.expect_for(secs(45), &contacts, false)?;
+        if self.setup.workers_have_list {
+            self.expect_for(secs(1), &joiners, false)?;
+        }
+        self.away.extend(joiners);
         self.network.remove_rule(cut);
         self.note("heal".to_owned());
         self.rejoin_within(TOLERANCE)
@@ -199,6 +222,13 @@ fn workers_follow_voters_in_large_fleet() -> Verdict {
 fn restarted_side_waits_for_its_voters() {
     for setup in [with_voters(11, 3), with_voters(11, 3).complete()] {
         check(setup, Fleet::restart_side_without_voters);
+    }
+}
+
+#[test]
+fn new_workers_do_not_stand_in_for_voters() {
+    for setup in [with_voters(24, 3), following(24, 3)] {
+        check(setup, Fleet::grow_isolated_side);
     }
 }
 
