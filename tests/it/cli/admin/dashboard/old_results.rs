@@ -56,26 +56,29 @@ fn browser_dashboard_of_expired_node_vouches_for_no_other() {
         return;
     };
     let (fixture, ca) = (BrokerFixture::new(3), TestCa::new("ours"));
-    let security = [0, 1, 2].map(|id| issue(&fixture, &ca, id, Duration::from_secs(30)));
+    let security = [0, 1, 2].map(|id| issue(&fixture, &ca, id, DAY));
     let _brokers = fixture.start_cluster(&security);
     visit(&page, &fixture);
     pass_all_pairs(&page, 3);
-    page.wait_for("#verdict", "This node's certificate has expired");
-    assert_eq!(cells(&page, "verifies"), [""; 0]);
-
-    let renew = |id| {
-        issue(&fixture, &ca, id, 100 * DAY);
+    let renew = |id, lifetime| {
+        issue(&fixture, &ca, id, lifetime);
         let (code, _, err) = fixture.run_admin(id, &["certs", "reload"]);
         assert_eq!(code, Some(0), "{err}");
     };
-    renew(1);
+    for id in [2, 1, 0] {
+        renew(id, Duration::from_secs(20));
+    }
+    page.wait_for("#verdict", "This node's certificate has expired");
+    assert_eq!(cells(&page, "verifies"), [""; 0]);
+
+    renew(1, 100 * DAY);
     page.wait_for("#certificates [data-member='1']", "can't learn of renewals");
     page.wait_for("#members [data-member='1']", "unknown");
     page.wait_for("#certificates [data-member='0']", "expired");
     assert_eq!(page.text("[data-code='MemberCertificateExpired']"), "");
     page.assert_readable();
 
-    renew(0);
+    renew(0, 100 * DAY);
     page.wait_for("#certificates [data-member='1']", "99 days left");
     page.wait_for("#attention", "The certificate on member 2 has expired");
 }
