@@ -17,7 +17,7 @@ use super::Testbed;
 use super::failure::{Failure, FirstFailure, TestError};
 use super::processes::current_process;
 use super::roster::{Roster, name};
-use crate::model::nodes::NodeId;
+use crate::model::nodes::{NodeId, list_names};
 use crate::model::rng::SimRng;
 use crate::scenario::{
     ChaosSpec, DurationSpec, FaultAction, FaultKind, FaultMix, FaultSpec, GroupSpec,
@@ -430,6 +430,13 @@ impl Chaos {
         if self.replaces_members {
             roster.add_replacements(testbed, &mut plan);
         }
+        if self.has_chosen_ids() {
+            for span in &mut plan.fault_spans {
+                let kind = span.text.split(' ').next().unwrap_or_default();
+                let ids: Vec<_> = span.nodes.iter().map(|it| testbed.name_of(*it)).collect();
+                span.text = format!("{kind} {}", list_names(ids.iter().map(String::as_str)));
+            }
+        }
         *testbed.chaos_plan.lock() = Some(plan.clone());
         self.execute(plan, roster, &mut handles, start, shutdown)
             .await?;
@@ -454,6 +461,12 @@ impl Chaos {
             "expected {expected} {what}, one for each member, got {found}"
         );
         values
+    }
+
+    /// The plan names members by position, which would be misleading in a report that shows other
+    /// ids.
+    fn has_chosen_ids(&self) -> bool {
+        self.ids != Vec::from_iter(NodeId::first(self.members).map(name))
     }
 
     /// Describes the members as a scenario's nodes. Only groups have zones, so each member with a
@@ -573,7 +586,8 @@ impl Chaos {
             match step.action.clone() {
                 FaultAction::AddRule(number, mut rule) => {
                     rule.links = roster.cover(&rule.links);
-                    let rule = testbed.add_named_rule(rule, plan.rule_name(number));
+                    let name = plan.rule_name(number).filter(|_| !self.has_chosen_ids());
+                    let rule = testbed.add_named_rule(rule, name);
                     if let Some(duration) = plan.rule_duration(number) {
                         testbed.network.lock().set_rule_duration(rule, duration);
                     }

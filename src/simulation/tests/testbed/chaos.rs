@@ -669,6 +669,25 @@ fn chosen_ids_and_zones_select_members() {
 }
 
 #[test]
+fn report_names_faults_by_chosen_ids() {
+    let failure = failure_of(async |network| {
+        let chaos = network
+            .chaos(3)
+            .ids(["ash", "elm", "oak"])
+            .duration(secs(5));
+        let chaos = chaos.replay("[{at: 2s, for: 1s, isolate: n1}, {at: 4s, for: 1s, crash: n2}]");
+        let program = |_, builder: NodeBuilder| async { Ok(builder.start().await?) };
+        chaos.run(program).await?;
+        // Fail only with both faults, so that neither is shrunk away.
+        assert_ne!(network.chaos_faults().lines().count(), 2);
+        Ok(())
+    });
+    let file = failure.lines().find_map(|it| it.strip_prefix("report: "));
+    let report = std::fs::read_to_string(file.unwrap()).unwrap();
+    assert!(report.contains("crash elm") && !report.contains("isolate n1"));
+}
+
+#[test]
 fn random_crashes_strike_members_and_whole_zones() {
     for_each_seed(seeds(31..=35), async |network| {
         let chaos = network.chaos(4).zones(["east", "west", "east", "west"]);
