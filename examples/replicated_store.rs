@@ -9,7 +9,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::error::Error;
-use std::fs::File;
+use std::fs::{File, TryLockError};
 use std::io::{self, Read, Seek, SeekFrom, Write};
 use std::path::Path;
 use std::sync::{Arc, Mutex};
@@ -52,54 +52,62 @@ async fn main() -> Result<(), Failure> {
     }
 
     let zones = start_zones(directory.path(), &["east", "north", "west"]).await?;
-    let store = client(&zones["north"][0]);
+    let store = client(&zones["north"][0].node);
     store.write("apple", "red").await?;
     println!("wrote red");
-    stop(&zones["east"]).await;
+    stop(&zones["east"]).await?;
     store.write("apple", "green").await?;
     println!("wrote green without east");
-    stop(&zones["north"]).await;
-    stop(&zones["west"]).await;
+    stop(&zones["north"]).await?;
+    stop(&zones["west"]).await?;
 
     // East missed a write, and these new processes have never heard of north.
     let zones = start_zones(directory.path(), &["east", "west"]).await?;
-    let store = client(&zones["east"][0]);
+    let store = client(&zones["east"][0].node);
     let values = store.read("apple").await?;
     println!("read {values:?} after restarting without north");
-    stop(&zones["west"]).await;
+    stop(&zones["west"]).await?;
     if let Err(error) = store.read("apple").await {
         println!("failed to read without north and west: {error}");
     }
-    stop(&zones["east"]).await;
+    stop(&zones["east"]).await?;
     Ok(())
+}
+
+/// Stands in for a member's process.
+struct Process {
+    node: Node,
+    log: LogFile,
 }
 
 /// Starts the members in the given zones, and waits until they all see each other.
 async fn start_zones(
     directory: &Path,
     names: &[&str],
-) -> Result<BTreeMap<&'static str, Vec<Node>>, Failure> {
-    let mut zones = BTreeMap::<_, Vec<Node>>::new();
+) -> Result<BTreeMap<&'static str, Vec<Process>>, Failure> {
+    let mut zones = BTreeMap::<_, Vec<Process>>::new();
     for (id, zone) in MEMBERS.into_iter().filter(|(_, zone)| names.contains(zone)) {
         let mut builder = Node::builder().member_id(id).bind("127.0.0.1:0");
         if let Some(first) = zones.values().flatten().next() {
-            builder = builder.contact_point(first.addr());
+            builder = builder.contact_point(first.node.addr());
         }
         let (log, entries) = LogFile::open(directory, id)?;
-        let (node, _) = Replica::start(builder, log, entries).await?;
-        zones.entry(zone).or_default().push(node);
+        let (node, _) = Replica::start(builder, log.clone(), entries).await?;
+        zones.entry(zone).or_default().push(Process { node, log });
     }
     let count = zones.values().flatten().count();
-    for node in zones.values().flatten() {
+    for Process { node, .. } in zones.values().flatten() {
         node.wait_until(|live| live.len() == count).await?;
     }
     Ok(zones)
 }
 
-async fn stop(nodes: &[Node]) {
-    for node in nodes {
+async fn stop(processes: &[Process]) -> io::Result<()> {
+    for Process { node, log } in processes {
         node.leave(LEAVE_TIMEOUT).await;
+        log.close()?;
     }
+    Ok(())
 }
 
 /// Reads and writes any key. The node doesn't have to be a replica.
@@ -196,8 +204,8 @@ impl<D: Disk> Replica<D> {
         Ok((node, replica))
     }
 
-    /// Writes every entry again, which copies it to the replicas that lack it. If this fails, run it
-    /// again.
+    /// Writes every entry again, which stores it on a quorum in each of the client's placements. If
+    /// this fails, run it again.
     #[allow(dead_code, reason = "only the tests change the list of members")]
     pub(crate) async fn copy_entries(&self, client: &Client) -> Result<(), Failure> {
         let entries = self.entries.read().await.clone();
@@ -231,11 +239,12 @@ pub(crate) trait Disk: Send + Sync + 'static {
     fn append(&self, entry: &Entry) -> impl Future<Output = io::Result<()>> + Send;
 }
 
-/// A file with one entry per line, and the length of its complete lines.
-pub(crate) struct LogFile(Arc<Mutex<(File, u64)>>);
+/// A file with one entry per line, and the length of its complete lines. `None` once closed.
+#[derive(Clone)]
+pub(crate) struct LogFile(Arc<Mutex<Option<(File, u64)>>>);
 
 impl LogFile {
-    /// Creates the log for a new member.
+    /// Creates the log for a new member. Call this once for each id, not on every start.
     ///
     /// `open` never does this, because a member that had lost its disk would then count towards
     /// quorums without the entries that it had acknowledged.
@@ -246,26 +255,46 @@ impl LogFile {
         Ok(())
     }
 
-    /// Opens a member's log and returns its entries.
+    /// Opens and locks a member's log, and returns its entries.
     pub(crate) fn open(directory: &Path, id: &str) -> Result<(Self, BTreeSet<Entry>), Failure> {
         let path = directory.join(id);
-        let load = || -> io::Result<_> {
-            let mut file = File::options().read(true).write(true).open(&path)?;
-            // The previous process may have died between writing an entry and syncing it.
-            file.sync_data()?;
-            let mut bytes = Vec::new();
-            file.read_to_end(&mut bytes)?;
-            // An incomplete last line was never acknowledged.
-            let last_newline = bytes.iter().rposition(|byte| *byte == b'\n');
-            let len = last_newline.map_or(0, |at| at + 1);
-            let entries = serde_json::Deserializer::from_slice(&bytes[..len]).into_iter();
-            let log = Self(Arc::new(Mutex::new((file, len as u64))));
-            Ok((log, entries.collect::<Result<_, _>>()?))
+        let unreadable = |error: io::Error| {
+            format!(
+                "failed to load {}: {error}; a new member needs `LogFile::create` first, and one \
+                 that has lost its data must be replaced under a new id",
+                path.display()
+            )
         };
-        load().map_err(|error| {
-            let remedy = "if the data is lost, replace this member with one that has a new id";
-            format!("failed to load {}: {error}; {remedy}", path.display()).into()
-        })
+        let file = File::options().read(true).write(true).open(&path);
+        let file = file.map_err(unreadable)?;
+        // Two processes would overwrite each other's entries.
+        file.try_lock().map_err(|error| match error {
+            TryLockError::WouldBlock => {
+                format!("{} is in use; stop the other process first", path.display())
+            }
+            TryLockError::Error(error) => format!("failed to lock {}: {error}", path.display()),
+        })?;
+        Ok(Self::load(file).map_err(unreadable)?)
+    }
+
+    /// Releases the file, as exiting the process would.
+    pub(crate) fn close(&self) -> io::Result<()> {
+        let mut log = self.0.lock().expect("lock should not be poisoned");
+        // Closing the file wouldn't release the lock while a forked child still shares it.
+        log.take().map_or(Ok(()), |(file, _)| file.unlock())
+    }
+
+    fn load(mut file: File) -> io::Result<(Self, BTreeSet<Entry>)> {
+        // The previous process may have died between writing an entry and syncing it.
+        file.sync_data()?;
+        let mut bytes = Vec::new();
+        file.read_to_end(&mut bytes)?;
+        // An incomplete last line was never acknowledged.
+        let last_newline = bytes.iter().rposition(|byte| *byte == b'\n');
+        let len = last_newline.map_or(0, |at| at + 1);
+        let entries = serde_json::Deserializer::from_slice(&bytes[..len]).into_iter();
+        let log = Self(Arc::new(Mutex::new(Some((file, len as u64)))));
+        Ok((log, entries.collect::<Result<_, _>>()?))
     }
 }
 
@@ -274,7 +303,10 @@ impl Disk for LogFile {
         let line = serde_json::to_string(entry)? + "\n";
         let log = Arc::clone(&self.0);
         let append = move || {
-            let (file, len) = &mut *log.lock().expect("lock should not be poisoned");
+            let mut log = log.lock().expect("lock should not be poisoned");
+            let Some((file, len)) = &mut *log else {
+                return Err(io::Error::other("the log is closed"));
+            };
             // Remove whatever a crash or a failed write left behind.
             file.set_len(*len)?;
             file.seek(SeekFrom::End(0))?;

@@ -175,6 +175,11 @@ impl Workload {
     /// Starts without waiting for the join, so that some operations see an incomplete view.
     async fn work(self, id: String, node: Node, replica: Arc<Replica<SimDisk>>) {
         let process_started = self.network.elapsed();
+        let setting = self.state().members[&id].setting;
+        if matches!(setting, Setting::Live | Setting::LivePerZone) {
+            // Any loss with live owners should come from the faults, not from an unfinished join.
+            sleep(JOIN_TIME).await;
+        }
         loop {
             self.apply_setting(&id, &node, &replica).await;
             for is_read in [true, false] {
@@ -255,6 +260,12 @@ impl Workload {
         while !is_done() {
             sleep(OPERATION_INTERVAL / 10).await;
         }
+    }
+
+    /// Kills a member for good, and discards its disk.
+    fn destroy(&self, id: &str) {
+        self.network.crash(id);
+        self.state().members.remove(id);
     }
 
     /// Returns the operations that began within `window`, in processes that had had time to join.
@@ -458,6 +469,26 @@ fn documented_change_of_members_loses_nothing() {
     });
 }
 
+/// West-2 loses its disk before the change, and east-2 is stopped after it.
+#[test]
+fn member_with_lost_disk_can_be_replaced() {
+    for_each_seed(seeds(91..=93), async |network| {
+        let members = Vec::from_iter(BTreeSet::from_iter([MEMBERS, NEW_MEMBERS].concat()));
+        let (workload, chaos) = Workload::new(&network, &members, Setting::Old);
+        workload.run(chaos.duration(secs(8)).replay("[]")).await;
+        workload.destroy("west-2");
+        for step in [Setting::Both, Setting::Copy, Setting::New] {
+            workload.roll_out(step).await;
+        }
+        workload.destroy("east-2");
+        sleep(secs(5)).await;
+        workload.assert_nothing_lost(NEW_MEMBERS);
+        let operations = workload.operations(0..u64::MAX);
+        operations.iter().for_each(assert_prompt_success);
+        Ok(())
+    });
+}
+
 /// No fault is needed. The second order starts copying while some members still write to the old
 /// replicas alone.
 #[test]
@@ -484,8 +515,9 @@ async fn log_file_recovers_from_torn_write() {
     LogFile::create(directory, "a").unwrap();
     let (log, _) = LogFile::open(directory, "a").unwrap();
     log.append(&entries[0]).await.unwrap();
-    let first_len = fs::read(&file).unwrap().len();
+    let first_len = fs::metadata(&file).unwrap().len() as usize;
     log.append(&entries[1]).await.unwrap();
+    log.close().unwrap();
     let whole = fs::read(&file).unwrap();
 
     for len in first_len..=whole.len() {
@@ -496,8 +528,27 @@ async fn log_file_recovers_from_torn_write() {
         assert_eq!(found, expected);
         log.append(&entries[2]).await.unwrap();
         expected.insert(entries[2].clone());
-        assert_eq!(LogFile::open(directory, "a").unwrap().1, expected);
+        log.close().unwrap();
+        let (log, found) = LogFile::open(directory, "a").unwrap();
+        assert_eq!(found, expected);
+        log.close().unwrap();
     }
+}
+
+#[tokio::test]
+async fn log_file_has_one_writer_at_a_time() {
+    let directory = tempfile::tempdir().unwrap();
+    let directory = directory.path();
+    LogFile::create(directory, "a").unwrap();
+    let (old, _) = LogFile::open(directory, "a").unwrap();
+    let error = LogFile::open(directory, "a").err().unwrap().to_string();
+    assert!(error.contains("is in use"), "{error}");
+
+    old.append(&entry("red")).await.unwrap();
+    old.close().unwrap();
+    assert!(old.append(&entry("green")).await.is_err());
+    let (_, found) = LogFile::open(directory, "a").unwrap();
+    assert_eq!(found, [entry("red")].into());
 }
 
 #[test]
