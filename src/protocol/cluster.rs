@@ -68,6 +68,21 @@ pub(crate) enum ClusterMatch {
     Unknown,
 }
 
+/// What a joiner knows about its contact point's cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Relation {
+    /// We're a gateway, and would link our brokers to another cluster.
+    Bridge,
+    /// We're a gateway that has lost all its brokers, and would move to another cluster.
+    Failover,
+    /// The origins differ, or the contact point has none.
+    OtherOrigin,
+    /// Brokers have confirmed the shared origin, so any duplicate id is ours to settle.
+    SameCluster,
+    /// This isn't proof, since a gateway may keep its origin for a while after a failover.
+    SameOrigin,
+}
+
 impl ClusterOriginTracker {
     pub(crate) const fn new(name: String, random: [u8; 8]) -> Self {
         Self {
@@ -176,17 +191,25 @@ impl ClusterOriginTracker {
             .collect()
     }
 
-    /// Returns whether joining through `peer` would take this node to another cluster, now that all
-    /// the brokers of its own are gone.
-    pub(crate) fn is_failover(
+    /// Decides how a contact point's cluster relates to ours. This must be called before its view
+    /// is merged, which makes any contact point a member.
+    pub(crate) fn relation_to(
         &self,
         context: &MembershipContext,
         certificates: &MemberCertificates<'_>,
         peer: &PeerInfo,
-    ) -> bool {
+    ) -> Relation {
+        let is_same = peer.origin.is_some() && self.origin.is_none_or(|it| peer.origin == Some(it));
         let cluster = self.classify_peer(certificates, peer, None);
-        let is_other = self.origin.is_some() && matches!(cluster, ClusterMatch::Other(_));
-        is_other && !has_live_broker(context)
+        if is_same || self.is_cofounder(certificates, peer) {
+            Relation::SameOrigin
+        } else if is_broker(context.swim.local()) || !matches!(cluster, ClusterMatch::Other(_)) {
+            Relation::OtherOrigin
+        } else if has_live_broker(context) {
+            Relation::Bridge
+        } else {
+            Relation::Failover
+        }
     }
 
     /// Returns whether joining through a node with this origin would merge two clusters.

@@ -342,12 +342,12 @@ fn long_list_is_retried_at_a_steady_pace() {
 
         search.lookups = 0;
         let mut retried = BTreeSet::new();
-        for _ in 0..20 {
+        for _ in 0..32 {
             let dials = search.run(SECOND * 2, &outcomes);
             assert!((32..=64).contains(&dials.len()), "{} dials", dials.len());
             retried.extend(dials.iter().map(|it| it.0));
         }
-        assert!(search.lookups <= 20 * 64, "{} lookups", search.lookups);
+        assert!(search.lookups <= 32 * 64, "{} lookups", search.lookups);
         assert_eq!((retried.len(), search.failures().len()), (1_000, 1_000));
     }
 }

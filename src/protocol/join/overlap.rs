@@ -4,19 +4,11 @@
 //! two processes keeps the id. Separate clusters usually number their brokers alike, though, so an
 //! accidental merge would stop all of the older ones.
 
+use crate::cluster::Relation;
 use crate::identities::MemberCertificates;
 use phalanx_gossip::member::{MemberId, MemberRecord, Role};
+use phalanx_gossip::swim::DeathCause;
 use phalanx_gossip::wire::sync::{SyncPageEntry, WireAccusationKind};
-
-/// What a joiner knows about its contact point's cluster.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Relation {
-    OtherOrigin,
-    /// This isn't proof, since a gateway keeps its origin for a while after failing over.
-    SameOrigin,
-    /// Brokers have confirmed the shared origin, so any duplicate id is ours to settle.
-    SameCluster,
-}
 
 /// Checks a page of the contact point's view before it is merged, returning the reason if it rules
 /// out the join. The entries need no verification, since their sender could just as well refuse us.
@@ -37,7 +29,13 @@ pub(super) fn check_page(
     if *relation == Relation::SameCluster {
         return Ok(());
     }
-    records.try_for_each(|theirs| match find_overlap(certificates, &theirs) {
+    // Only a broker may decide that another cluster replaces some of its peers.
+    let is_bridge = *relation == Relation::Bridge;
+    let find = |theirs: &MemberRecord| {
+        let silent = || find_silent_broker(certificates, theirs).filter(|_| is_bridge);
+        find_overlap(certificates, theirs).or_else(silent)
+    };
+    records.try_for_each(|theirs| match find(&theirs) {
         None => Ok(()),
         Some(ours) => Err(format!(
             "member {} is listed at {} in this cluster and at {} in the other, so a merge would \
@@ -81,6 +79,20 @@ pub(super) fn find_overlap(
         theirs.id != *certificates.swim.local().id() && theirs.role == Role::Broker
     };
     (stops_broker && ours.addr != theirs.addr).then_some(ours)
+}
+
+/// Returns our record for the id in `theirs`, if it belongs to another broker that is considered
+/// dead but may still be running.
+fn find_silent_broker(
+    certificates: &MemberCertificates<'_>,
+    theirs: &MemberRecord,
+) -> Option<MemberRecord> {
+    let ours = certificates.swim.member(theirs.id.as_str())?;
+    let is_silent = ours
+        .death_cause()
+        .is_some_and(|it| it != DeathCause::ProcessExited);
+    let is_other_broker = ours.role() == Role::Broker && ours.addr() != theirs.addr;
+    (is_silent && is_other_broker).then(|| ours.record().clone())
 }
 
 /// Returns our own record for the id in `theirs`, and whether that member is live.

@@ -208,6 +208,24 @@ fn gateway_failover_stops_no_paused_broker() {
 }
 
 #[test]
+fn gateway_does_not_replace_one_paused_broker() {
+    with_and_without_tls(async |site| {
+        let old = site.brokers(OLD, OLD).await?;
+        let gateway = site.gateway(7, OLD).await?;
+        let mut new = site.brokers(&NEW[..1], NEW).await?;
+        new.push(site.node(5, 5, NEW).start().await?);
+        sleep(secs(1)).await;
+        gateway.set_contact_points(addrs(&[1, 4])).await?;
+        site.network.pause(1);
+        sleep(secs(30)).await;
+        site.network.resume(1);
+        site.expect_merge(old.iter().chain([&gateway])).await;
+        assert!(is_whole(&new) && !sees(&new[1], &gateway));
+        Ok(())
+    });
+}
+
+#[test]
 fn clusters_merged_by_gateway_agree_on_origin() {
     with_and_without_tls(async |site| {
         let mut nodes = site.brokers(&OLD[..2], OLD).await?;
