@@ -8,7 +8,7 @@
 //! 2. Once a member holds the identity and metadata that the record names, it *offers* the record
 //!    to a few connected members, which can fetch those without a handshake.
 //! 3. A member that missed the announcement hears of the record through an offer, or in the ack to
-//!    its next probe, and gossips it as usual. So does the announcer.
+//!    its next probe, and gossips it as usual. The announcer also repeats it on its gossip ticks.
 //!
 //! A [busy](Swim::is_busy) node neither announces nor offers. It gossips, which packs many records
 //! into each datagram. So does a node that changes its record at the same moment as another.
@@ -159,6 +159,8 @@ impl Swim {
         let update = Delivery::Announcement.mark(member.encoded()).into();
         let announcements = &mut self.dissemination.announcements;
         announcements.enqueue(recipients.into_iter(), &update);
+        // An unmarked copy could overtake the announcement, and have its recipient dial the owner.
+        self.dissemination.queue.push(about, update);
         self.send_burst(now);
         self.remember_announcement(now, about, lifecycle);
         self.context.push(SwimAction::Offer(id));
@@ -168,9 +170,8 @@ impl Swim {
     /// Sends the announcements that are due.
     pub(super) fn send_announcements(&mut self, now: Timestamp) {
         let local_due = &mut self.dissemination.announcements.local_due;
-        if local_due.take_if(|at| *at <= now).is_some() {
-            let is_announced = self.announce(now, MemberIndex::LOCAL);
-            self.publish(!is_announced && self.context.config.broadcast_updates);
+        if local_due.take_if(|at| *at <= now).is_some() && !self.announce(now, MemberIndex::LOCAL) {
+            self.publish(self.context.config.broadcast_updates);
         }
         self.send_burst(now);
     }

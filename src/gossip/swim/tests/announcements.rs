@@ -53,7 +53,10 @@ fn change_is_announced_once_at_every_size() {
         change_own_record(&mut swim, NOW);
         let actions = run_until(&mut swim, NOW + Duration::from_secs(5));
         let expected: Vec<_> = (0..size).map(|n| format!("m{n}: me")).collect();
-        assert_eq!(sent(&actions, Announcement), expected);
+        let sent = sent(&actions, Announcement);
+        let (first, repeats) = sent.split_at(size);
+        assert_eq!(first, expected);
+        assert_eq!(repeats.len(), transmissions_max(size + 1) as usize);
         assert!(actions.contains(&SwimAction::Offer(id("me"))));
     }
 }
@@ -65,7 +68,8 @@ fn large_announcement_is_paced() {
     let due = swim.next_timeout().unwrap();
     let first = sent(&run_until(&mut swim, due), Announcement).len();
     let rest = run_until(&mut swim, due + Duration::from_millis(50));
-    assert_eq!((first, sent(&rest, Announcement).len()), (256, 744));
+    // The first gossip tick adds two repeats.
+    assert_eq!((first, sent(&rest, Announcement).len()), (256 + 2, 744));
 }
 
 #[test]
@@ -80,8 +84,8 @@ fn announcement_skips_members_that_would_dial() {
     };
     let mut swim = settled(&[record("m0", 1, 0), without_udp, previous_release]);
     change_own_record(&mut swim, NOW);
-    let actions = run_until(&mut swim, NOW + Duration::from_secs(1));
-    assert_eq!(sent(&actions, Announcement), ["m0: me"]);
+    swim.send_announcements(NOW + Duration::from_secs(1));
+    assert_eq!(sent(&drain(&mut swim), Announcement), ["m0: me"]);
 }
 
 #[test]
@@ -144,8 +148,8 @@ fn frequent_changes_are_gossiped_instead() {
 
     run_until(&mut swim, NOW + Duration::from_secs(3));
     change_own_record(&mut swim, NOW + Duration::from_secs(3));
-    let actions = run_until(&mut swim, NOW + Duration::from_secs(4));
-    assert_eq!(sent(&actions, Announcement).len(), 3);
+    swim.send_announcements(NOW + Duration::from_secs(4));
+    assert_eq!(sent(&drain(&mut swim), Announcement).len(), 3);
 }
 
 #[test]
