@@ -19,10 +19,10 @@ use phalanx_gossip::swim::{Member, Swim};
 #[derive(Clone, Copy, Debug)]
 pub(super) struct IdleLimits {
     /// The number of members to keep a connection to.
-    target: usize,
+    pub(super) target: usize,
     /// The most connections to keep. This must exceed `target`. Otherwise, each dial would force
     /// the listener to close another connection, and the disconnected peer would then dial again.
-    max: usize,
+    pub(super) max: usize,
 }
 
 impl Default for IdleLimits {
@@ -142,13 +142,6 @@ impl LinkTable {
     pub(crate) fn is_sample(&self, swim: &Swim) -> bool {
         let target = self.idle_limits.target;
         swim.view().live_len() > target && self.members().count() >= target / 2
-    }
-
-    /// Lowers the limits, so that a test's small cluster is only partly connected.
-    #[cfg(any(test, feature = "fault-injection"))]
-    pub(crate) const fn limit_idle_connections(&mut self, target: usize) {
-        let max = target + 1;
-        self.idle_limits = IdleLimits { target, max };
     }
 }
 
