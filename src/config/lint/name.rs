@@ -169,7 +169,7 @@ impl<'a> Name<'a> {
             };
             let (rest, leading) = strip_sections(sections);
             let has_parent = SECTION_WORDS.iter().any(|word| rest.ends_with(word));
-            self.section.is_ours() && leading + usize::from(has_parent) >= 2 && is_words(rest)
+            self.section.is_ours() && leading + usize::from(has_parent) >= 2
         })
     }
 
@@ -185,9 +185,7 @@ impl<'a> Name<'a> {
         let contained = self.protections().filter(|key| {
             let name = normalize(key.spec.name.split('.').next().unwrap_or_default());
             let found = rest.split_once(file_stem(&name).unwrap_or(&name));
-            found.is_some_and(|(before, _)| {
-                (is_among_ours && is_words(before)) || (before.is_empty() && !key.is_token())
-            })
+            found.is_some_and(|(before, _)| is_among_ours || (before.is_empty() && !key.is_token()))
         });
         // Both `token` and `tokenFile` are candidates for `tokenPath`.
         contained.max_by_key(|key| {
@@ -278,12 +276,6 @@ fn mentions_tls(name: &str) -> bool {
         name = name.replace(word, "_");
     }
     name.contains("security") || name.contains("tls") || name.contains("ssl")
-}
-
-/// Returns whether part of a normalized name is free of list indices, like those in Zeebe's
-/// `interceptors[0].args.token`.
-fn is_words(letters: &str) -> bool {
-    !letters.contains(|c: char| c.is_ascii_digit())
 }
 
 /// Returns a normalized name without its ending, if it names a file.
