@@ -20,7 +20,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use phalanx::MessageError::{NoHandler, NotAMember, Refused, ReplyTooLarge, TooLarge};
+use phalanx::MessageError::{NoHandler, NodeStopped, NotAMember, Refused, ReplyTooLarge, TooLarge};
 use phalanx::RefusalCode::Leaving;
 use phalanx::{HandlerError, LiveMember, LiveView, Member, Node, Request};
 use tokio::sync::Mutex;
@@ -75,7 +75,7 @@ impl Cache {
     }
 
     /// Returns a key's value, or an empty string if it isn't set. If `new` is given, it is stored
-    /// first. Fails if the key and value are too large for one message.
+    /// first. Fails if this member has left, or the key and value are too large for one message.
     pub(super) async fn access(&self, key: &str, new: Option<&str>) -> Result<String, BoxError> {
         let messenger = self.node.messenger();
         let payload = serde_json::to_vec(&(key, new))?;
@@ -84,7 +84,9 @@ impl Cache {
             let owner = live.owner(key).ok_or("no cache is left")?.id();
             match messenger.request(owner, "access", payload.clone()).await {
                 Ok(value) => return Ok(String::from_utf8(value.into())?),
-                Err(error @ (TooLarge { .. } | ReplyTooLarge { .. })) => return Err(error.into()),
+                Err(error @ (NodeStopped { .. } | TooLarge { .. } | ReplyTooLarge { .. })) => {
+                    return Err(error.into());
+                }
                 Err(_) => sleep(RETRY_DELAY).await,
             }
         }
