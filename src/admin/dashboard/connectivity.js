@@ -29,7 +29,9 @@ function withdrawOutdatedResults({ topology, diagnosis, events }) {
   const [appeared, cleared] = [problemsOnlyIn(diagnosis, pairTest), problemsOnlyIn(pairTest, diagnosis)];
   pairTest.current = pairTest.current.filter(({ from, to, ok }) => {
     const concerns = ({ member }) => member === null || member === from || member === to;
-    return !changed.has(from) && !changed.has(to) && !(ok ? appeared : cleared).some(concerns);
+    // A problem that merely gives way to another hasn't cleared.
+    const isOutdated = ok ? appeared.some(concerns) : cleared.some(concerns) && !appeared.some(concerns);
+    return !changed.has(from) && !changed.has(to) && !isOutdated;
   });
   if (changed.size) pairTest.change = "Members have changed since then.";
   else if (appeared.length || cleared.length) pairTest.change ||= "Problems have appeared or cleared since then.";
@@ -81,8 +83,9 @@ function pairStates({ suspicions }, results, isOld) {
   const dated = ([kind, mark, words]) => (isOld ? [`${kind} old`, mark, `${words} (tested over a minute ago)`] : [kind, mark, words]);
   return (from, to) => {
     const pair = tested.get(pairKey(from.id, to.id));
-    if (pair?.failure) return dated(pair.failure);
-    if (accused.get(to.id)?.has(from.id)) return ["suspects", "?", `${from.id} suspects ${to.id}`];
+    const isAccused = accused.get(to.id)?.has(from.id);
+    if (pair?.failure && !(isOld && isAccused)) return dated(pair.failure);
+    if (isAccused) return ["suspects", "?", `${from.id} suspects ${to.id}`];
     if (from.self && !(pair && !isOld && to.state === "alive")) {
       const [kind, mark, as] = SEEN[to.state];
       return [kind, mark, `${from.id} sees ${to.id}${as}`];
@@ -101,8 +104,7 @@ function drawPairs({ topology }) {
   // A disabled button would lose the focus.
   byId("check-pairs").setAttribute("aria-disabled", pairTest?.isRunning ?? false);
   setText("check-result", describeTest());
-  drawFailedPairs(pairTest?.pairs ?? []);
-  byId("failed-pairs").classList.toggle("stale", isOld || results.every(({ ok }) => ok));
+  drawFailedPairs(pairTest?.pairs ?? [], isOld ? [] : results);
 }
 
 function describeTest() {
@@ -134,11 +136,12 @@ function countResults(members, tested) {
 }
 
 // Lists each failure's reason. A member that didn't run the test gives the same reason for all its pairs.
-function drawFailedPairs(results) {
-  const lines = [...new Set(results.filter(({ ok }) => !ok).map(describeFailure))].sort(byName);
+function drawFailedPairs(results, current) {
+  const reasons = (pairs) => new Set(pairs.filter(({ ok }) => !ok).map(describeFailure));
+  const [lines, standing] = [[...reasons(results)].sort(byName), reasons(current)];
   if (!lines.length && document.activeElement === byId("failed-pairs")) byId("check-pairs").focus();
   byId("failed-pairs").hidden = !lines.length;
-  draw("failed-pairs", lines, () => lines.map((line) => el("li", { "data-key": line }, line)));
+  draw("failed-pairs", [lines, [...standing]], () => lines.map((line) => el("li", { class: !standing.has(line) && "stale", "data-key": line }, line)));
 }
 
 function matrix(members, pairState) {
