@@ -105,8 +105,13 @@ impl Swim {
     }
 
     /// Sends a member a barrier's poll or reply in a datagram. A poll also announces this node's
-    /// record, in case the member has missed it.
-    pub fn send_barrier(&mut self, to: &MemberId, message: &BarrierMessage) {
+    /// record, and since every member is polled, it replaces an announcement that is still to come.
+    pub fn send_barrier(&mut self, now: Timestamp, to: &MemberId, message: &BarrierMessage) {
+        if let BarrierMessage::Poll { .. } = message
+            && self.dissemination.announcements.local_due.take().is_some()
+        {
+            self.start_announcement(now, MemberIndex::LOCAL, Vec::new());
+        }
         if let Some(to) = self.view.members.find(to.as_str()) {
             self.messages().send_barrier(to, message);
         }
@@ -154,6 +159,16 @@ impl Swim {
         if recipients.is_empty() {
             return false;
         }
+        self.start_announcement(now, about, recipients);
+        true
+    }
+
+    fn start_announcement(
+        &mut self,
+        now: Timestamp,
+        about: MemberIndex,
+        recipients: Vec<MemberIndex>,
+    ) {
         let member = self.view.member(about);
         let (id, lifecycle) = (member.id().clone(), member.record().lifecycle);
         let update = Delivery::Announcement.mark(member.encoded()).into();
@@ -164,7 +179,6 @@ impl Swim {
         self.send_burst(now);
         self.remember_announcement(now, about, lifecycle);
         self.context.push(SwimAction::Offer(id));
-        true
     }
 
     /// Sends the announcements that are due.

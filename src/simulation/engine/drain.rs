@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use phalanx_common::Timestamp;
 use phalanx_gossip::member::{Generation, MemberId};
-use phalanx_node::{barrier_retry_delay, barrier_silence_timeout};
+use phalanx_node::PollPacing;
 use phalanx_protocol::{BarrierOutcome, Membership, PropagationBarrier};
 
 use super::input::DrainStep;
@@ -19,9 +19,16 @@ pub(crate) struct Drain {
     /// When to give up on the whole leave.
     deadline: Timestamp,
     polled: BTreeSet<(MemberId, Generation)>,
-    /// Each member and how often it has been polled, indexed by the poll's tag.
-    polls: Vec<(MemberId, u32)>,
+    /// Indexed by the poll's tag.
+    polls: Vec<MemberPoll>,
     unfinished: usize,
+}
+
+#[derive(Debug)]
+struct MemberPoll {
+    member: MemberId,
+    pacing: PollPacing,
+    sent_at: Timestamp,
 }
 
 impl Drain {
@@ -55,13 +62,15 @@ impl Drain {
     /// Returns the step that a poll's outcome calls for, and how long to wait before taking it.
     pub(super) fn handle_outcome(
         &mut self,
+        now: Timestamp,
         tag: u64,
         outcome: BarrierOutcome,
     ) -> Option<(Duration, DrainStep)> {
         let tag = tag as usize;
         if outcome == BarrierOutcome::Pending {
-            let (_, attempts) = self.polls[tag];
-            return Some((barrier_retry_delay(attempts), DrainStep::Poll(tag)));
+            let poll = &mut self.polls[tag];
+            poll.pacing.record_reply(now.saturating_since(poll.sent_at));
+            return Some((poll.pacing.next_delay(), DrainStep::Poll(tag)));
         }
         self.unfinished -= 1;
         (self.unfinished == 0).then_some((Duration::ZERO, DrainStep::Advance))
@@ -70,7 +79,12 @@ impl Drain {
     fn poll_new_members(&mut self, core: &mut Membership, now: Timestamp) {
         for member in core.barrier_members().collect::<Vec<_>>() {
             if self.polled.insert(member.clone()) {
-                self.polls.push((member.0, 0));
+                let probes = core.swim().peer_stats(member.0.as_str());
+                self.polls.push(MemberPoll {
+                    member: member.0,
+                    pacing: PollPacing::new(probes.and_then(|it| it.round_trip)),
+                    sent_at: now,
+                });
                 self.unfinished += 1;
                 self.poll(core, now, self.polls.len() - 1);
             }
@@ -78,11 +92,12 @@ impl Drain {
     }
 
     fn poll(&mut self, core: &mut Membership, now: Timestamp, tag: usize) {
-        let (member, attempts) = &mut self.polls[tag];
-        *attempts += 1;
-        let probes = core.swim().peer_stats(member.as_str());
-        let timeout = barrier_silence_timeout(probes.and_then(|it| it.round_trip));
-        let update = PropagationBarrier::Draining(0);
-        core.poll_barrier(now, tag as u64, member, update, timeout);
+        let poll = &mut self.polls[tag];
+        poll.sent_at = now;
+        let (update, timeout) = (
+            PropagationBarrier::Draining(0),
+            poll.pacing.silence_timeout(),
+        );
+        core.poll_barrier(now, tag as u64, &poll.member, update, timeout);
     }
 }

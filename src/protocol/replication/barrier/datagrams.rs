@@ -97,7 +97,9 @@ impl DatagramPolls {
                 metadata,
                 is_draining,
             };
-            context.swim.send_barrier(&poll.member, &message);
+            context
+                .swim
+                .send_barrier(context.now, &poll.member, &message);
             let sent = SentPoll {
                 sends: sends + 1,
                 sent_at: context.now,
@@ -143,7 +145,7 @@ impl DatagramPolls {
                     view: swim.view().hash(),
                     joiners: joiners.map(list_entry).collect(),
                 };
-                context.swim.send_barrier(from, &reply);
+                context.swim.send_barrier(context.now, from, &reply);
             }
             BarrierMessage::Reply {
                 nonce,
