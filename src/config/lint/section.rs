@@ -53,6 +53,7 @@ const PREFIXES: &[(&str, Section)] = &[
     ("zeebe", Section::Open),
     ("zeebebrokercluster", Section::Guarded),
     ("zeebebrokerdatabackupazure", Section::Foreign),
+    ("zeebebrokerdatabackups3", Section::Foreign),
     ("zeebebrokerexporters", Section::Foreign),
     ("zeebebrokergatewayfilters", Section::Foreign),
     ("zeebebrokergatewayinterceptors", Section::Foreign),
