@@ -23,7 +23,8 @@ const FAILURES: &[(&[&str], &str, &str, &str)] = &[
         &["{at: 5s, leave: X}"],
         "always",
         "unchanged: X, from: 2s",
-        "as left",
+        // The first change is the drain.
+        "as alive",
     ),
     (
         &["{at: 5s, link: {loss: 99%}}"],
