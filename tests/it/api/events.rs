@@ -210,7 +210,8 @@ fn quorum_changes_are_events() {
 #[test]
 fn reachability_changes_are_events() {
     for_each_seed(seeds([1]), async |network| {
-        let (one, mut events) = network.node("1").start_with(Node::events).await?;
+        let one = network.node("1").voters(["1", "2", "3"]);
+        let (one, mut events) = one.start_with(Node::events).await?;
         let _others = (start(&network, "2").await, start(&network, "3").await);
         one.wait_until(|live| live.len() == 3).await?;
         sleep(SETTLE).await;
