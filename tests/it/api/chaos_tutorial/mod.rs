@@ -9,7 +9,7 @@ use std::time::Duration;
 use phalanx::{NodeBuilder, simulation};
 use tokio::time::sleep;
 
-use cache::Cache;
+use cache::{BoxError, Cache};
 
 #[test]
 fn cache_drops_value_overwritten_during_partition() {
@@ -50,12 +50,12 @@ fn cache_returns_no_stale_value_after_heal() {
         let writer = tokio::spawn(async move {
             for (value, pause) in [("old", 0), ("new", 2)] {
                 for key in keys(&id) {
-                    client.access(&key, Some(value)).await.unwrap();
+                    client.access(&key, Some(value)).await?;
                     tracing::info!("{key} is {value}");
                     sleep(Duration::from_secs(pause)).await;
                 }
             }
-            keys(&id)
+            Ok::<_, BoxError>(keys(&id))
         });
         Ok((cache, writer))
     };
@@ -63,7 +63,7 @@ fn cache_returns_no_stale_value_after_heal() {
         let members = network.chaos(3).run(program).await?;
         sleep(Duration::from_secs(15)).await;
         for (cache, writer) in members {
-            for key in writer.await? {
+            for key in writer.await?? {
                 assert!(cache.access(&key, None).await? != "old", "{key} is stale");
             }
         }
