@@ -1,0 +1,1 @@
+zeebe.broker.cluster.metadata: ["dsn=db;name=shop", "tags=a,b=c"]
