@@ -1,7 +1,7 @@
 # Builds Phalanx from source, with the repository root as the build context. See docs/howto/systemd-and-docker.md.
 # If you override the images, BASE's C library must be at least as new as BUILDER's.
-ARG BUILDER=rust:1-bookworm
-ARG BASE=debian:bookworm-slim
+ARG BUILDER=rust:1-trixie
+ARG BASE=debian:trixie-slim
 
 FROM ${BUILDER} AS build
 WORKDIR /src
