@@ -25,7 +25,7 @@ ROOT = Path(__file__).resolve().parents[2]
 DOCKER = ROOT / "docs/deploy/docker"
 PROJECT = "phalanxtest"
 IMAGE = "localhost/phalanx:test"
-BASE = "localhost/phalanx-base:bookworm"
+BASE = "localhost/phalanx-base:trixie"
 BUILDER = "localhost/phalanx-builder:test"
 TIMEOUT = 60
 TOKEN = "8d6bff1b2c0e4a7f93"
@@ -202,12 +202,12 @@ class Engine:
         """Returns the Dockerfile's base image, building a substitute if it can't be pulled."""
         if succeeds([self.command, "image", "inspect", BASE]):
             return BASE
-        official = "docker.io/library/debian:bookworm-slim"
+        official = "docker.io/library/debian:trixie-slim"
         if succeeds([self.command, "pull", "-q", official]):
             return official
         print("failed to pull the base image; building one with debootstrap", flush=True)
         system = work / "base"
-        run(["debootstrap", "--variant=minbase", "bookworm", system], stdout=subprocess.DEVNULL)
+        run(["debootstrap", "--variant=minbase", "trixie", system], stdout=subprocess.DEVNULL)
         archive = work / "base.tar"
         run(["tar", "-C", system, "-cf", archive, "."])
         run([self.command, "import", archive, BASE], stdout=subprocess.DEVNULL)
