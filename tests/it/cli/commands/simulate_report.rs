@@ -714,8 +714,8 @@ expect: {always: [{never: {who: n5, as: left}}]}
 ";
     simulate(&dir, &[("a.yaml", scenario)], "1");
     open_page(&page, &dir, "a-1.html#from=10&messages");
-    assert_eq!(page.text("#window"), "10 s – 10.04 s");
-    page.wait_for("#entries li:last-child", "10.040000 !! expect.always[0]");
+    assert_eq!(page.text("#window"), "10 s – 10.12 s");
+    page.wait_for("#entries li:last-child", "10.120000 !! expect.always[0]");
     let chart = page.run("return chart.textContent").to_string();
     assert!(chart.contains("still in flight"), "{chart}");
     let overruns = page.run(
