@@ -175,6 +175,7 @@ impl Candidate {
         Ok(Self { id, id_hash })
     }
 
+    #[inline]
     const fn rank(&self, key: u64) -> Rank<'_> {
         rank(&self.id, self.id_hash, key)
     }

@@ -11,6 +11,7 @@ use phalanx_gossip::member::MemberId;
 pub(crate) type Rank<'a> = (u64, Reverse<&'a MemberId>);
 
 /// Ranks an id for a hashed key.
+#[inline]
 pub(crate) const fn rank(id: &MemberId, id_hash: u64, key: u64) -> Rank<'_> {
     (weight(id_hash, key), Reverse(id))
 }
@@ -30,6 +31,7 @@ pub(crate) fn highest<'a, T: Copy>(
 }
 
 /// Mixes a hashed id and key with the SplitMix64 finalizer.
+#[inline]
 pub(crate) const fn weight(id: u64, key: u64) -> u64 {
     let mut x = id ^ key;
     x = (x ^ (x >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
