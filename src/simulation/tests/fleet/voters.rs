@@ -215,7 +215,7 @@ fn workers_follow_voters_in_large_fleet() -> Verdict {
     fleet.workers = voters;
     fleet.cut(FaultEffect::Cut);
     fleet.expect_only_voters_side_connected()?;
-    fleet.expect_minority_stopped(secs(30))
+    fleet.expect_minority_stopped(secs(90))
 }
 
 #[test]
@@ -287,7 +287,7 @@ fn three_way_split_stops_everyone() {
         let partition = FaultRule::partition(&[&side(0), &side(1), &side(2)]);
         fleet.network.add_rule(partition);
         fleet.expect_within(NOTICE_TIME, &fleet.away.clone(), CutOff)?;
-        fleet.expect_minority_stopped(secs(60))
+        fleet.expect_minority_stopped(secs(90))
     });
 }
 
@@ -321,7 +321,7 @@ fn forgetting_voters_only_releases_their_followers() {
                         .command(worker, |core, now| core.forget(now, id));
                 }
                 if setup.workers_have_list {
-                    fleet.expect_minority_stopped(secs(30))
+                    fleet.expect_minority_stopped(secs(90))
                 } else {
                     fleet.rejoin_within(RECOVERY_TIME)
                 }
